@@ -39,7 +39,7 @@ FROM source AS compiled
 ARG WHEEL
 RUN [ -n "$WHEEL" ] || command -v gcc || { apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev; } \
     || echo "There is no C compiler, so members will be slower."
-RUN [ -n "$WHEEL" ] || { python -m etcdpy.wheel && WHEEL=$(echo dist/etcdpy-*.whl); } || WHEEL=.; \
+RUN [ -n "$WHEEL" ] || { python -m tools.wheel && WHEEL=$(echo dist/etcdpy-*.whl); } || WHEEL=.; \
     ETCDPY_COMPILE=1 pip install --no-cache-dir --no-build-isolation --no-deps "$WHEEL" && pip uninstall --yes $BUILD_TOOLS
 
 
@@ -66,5 +66,5 @@ CMD ["etcdpy"]
 # cluster of `etcdpyctl`, which may also want a password, or have no v2 API.
 ENV ETCDPY_HEALTH_SOCKET=etcdpy-health
 HEALTHCHECK --interval=10s --start-period=30s \
-    CMD python3 -m etcdpy.monitoring.health_socket; status=$?; [ $status = 3 ] || exit $status; \
+    CMD python3 -m etcdpy.server.monitoring.health_socket; status=$?; [ $status = 3 ] || exit $status; \
     said=$(etcdpyctl --no-sync ls --quorum / 2>&1) || case "$said" in *credentials*|*"no v2 API"*) ;; *) echo "$said"; false ;; esac

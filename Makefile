@@ -24,7 +24,7 @@ HAS_GO := $(shell command -v go)
 ETCD_PROGRAMS := $(addprefix build/etcd-,3.5.36/etcdctl 3.5.36/etcdutl 3.6.5/etcd 3.6.5/etcdutl \
 	3.7.5/etcd 3.7.5/etcdctl 3.7.5/etcdutl)
 ETCD_SUITES := $(patsubst %,build/etcd-tests-%/ready,3.5.36 3.7.5 kubernetes)
-COMPILE := $(BIN)/python -m etcdpy.compile
+COMPILE := $(BIN)/python -m tools.compile
 # macOS has no program `setsid`. It also has GNU make 3.81 and bash 3.2, so `make run` uses nothing newer.
 SETSID := $(BIN)/python -I -S -c 'import os, sys; os.setsid(); os.execv(sys.argv[1], sys.argv[1:])'
 PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
@@ -131,8 +131,8 @@ test-docker: .venv/ready-dev
 
 # What depends on the version of Python, OpenSSL, the C library or Docker.
 test-platform: .venv/ready-dev
-	$(PYTEST) -n 3 --dist loadfile $(addprefix tests/,cluster/tls cluster/test_forked.py cluster/storage/test_disk.py \
-		cluster/storage/test_syncer.py etcdpy/pki etcdpy/process etcdpy/grpc etcdpy/http/test_app.py \
+	$(PYTEST) -n 3 --dist loadfile $(addprefix tests/,cluster/tls cluster/process/test_forked.py cluster/storage/test_disk.py \
+		cluster/storage/test_syncer.py etcdpy/base/pki etcdpy/server/process etcdpy/server/grpc etcdpy/server/http/test_app.py \
 		etcdpy/client/test_tls.py etcdpy/client/test_connections.py etcdpy/client/test_host_programs.py \
 		etcdpy/cli/test_child.py integration/test_https_clients.py integration/test_https_peers.py e2e/test_process.py \
 		e2e/test_readme.py integration/test_no_garbage.py compatibility docker/test_two_hosts.py)
@@ -164,13 +164,13 @@ guided: .venv/ready
 	@$(COMPILE) --guided
 
 wheel: .venv/ready
-	@$(BIN)/python -m etcdpy.wheel
+	@$(BIN)/python -m tools.wheel
 
 check: .venv/ready-dev
 	$(BIN)/ruff format --check
 	$(BIN)/ruff check
 	$(BIN)/mypy
-	$(BIN)/mypy --platform darwin --cache-dir $(MYPY_CACHE_DIR)-darwin raft cluster etcdpy examples
+	$(BIN)/mypy --platform darwin --cache-dir $(MYPY_CACHE_DIR)-darwin raft cluster etcdpy tools examples
 	PYTHONDONTWRITEBYTECODE=1 $(BIN)/lint-imports --no-cache
 
 fix: .venv/ready-dev
@@ -233,8 +233,8 @@ conformance-record: .venv/ready-dev
 
 fuzz: .venv/ready-dev
 	$(BIN)/python -m tests.fuzz --seconds $(SECONDS)
-	EXAMPLES=$$(($(SECONDS) * 50)) $(BIN)/python -m pytest --timeout=0 tests/etcdpy/v2/api/test_properties.py \
-		tests/etcdpy/http/test_framing.py
+	EXAMPLES=$$(($(SECONDS) * 50)) $(BIN)/python -m pytest --timeout=0 tests/etcdpy/server/v2/api/test_properties.py \
+		tests/etcdpy/server/http/test_framing.py
 
 jepsen: .venv/ready-dev
 	@$(BIN)/python -m tests.jepsen --seconds $(SECONDS) $(if $(SEED),--seed $(SEED)) $(if $(WORKLOAD),--workload $(WORKLOAD)) \

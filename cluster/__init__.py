@@ -11,10 +11,9 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING
 
+import etcdpy.base.moved
+
 if TYPE_CHECKING:
-    from cluster.bootstrap import CannotJoin as CannotJoin
-    from cluster.bootstrap import InitialCluster as InitialCluster
-    from cluster.bootstrap import create_first_member as create_first_member
     from cluster.embedded.blocking import BlockingMember as BlockingMember
     from cluster.embedded.machine import ApplyFailed as ApplyFailed
     from cluster.embedded.member import LocalMember as LocalMember
@@ -35,7 +34,6 @@ if TYPE_CHECKING:
     from cluster.errors import Stopped as Stopped
     from cluster.errors import TooManyRequests as TooManyRequests
     from cluster.errors import Unhealthy as Unhealthy
-    from cluster.joining import NoPeerAnswers as NoPeerAnswers
     from cluster.members.cluster_version import ProgramTooOld as ProgramTooOld
     from cluster.members.membership import MemberExists as MemberExists
     from cluster.members.membership import MemberNotFound as MemberNotFound
@@ -43,10 +41,14 @@ if TYPE_CHECKING:
     from cluster.members.membership import MembershipError as MembershipError
     from cluster.members.membership import PeerUrlExists as PeerUrlExists
     from cluster.members.membership import TooManyLearners as TooManyLearners
+    from cluster.process.runtime import Runtime as Runtime
+    from cluster.process.runtime import real_runtime as real_runtime
     from cluster.replica import Replica as Replica
     from cluster.replica import ReplicaConfig as ReplicaConfig
-    from cluster.runtime import Runtime as Runtime
-    from cluster.runtime import real_runtime as real_runtime
+    from cluster.start.bootstrap import CannotJoin as CannotJoin
+    from cluster.start.bootstrap import InitialCluster as InitialCluster
+    from cluster.start.bootstrap import create_first_member as create_first_member
+    from cluster.start.joining import NoPeerAnswers as NoPeerAnswers
     from cluster.state_machine import DumpFailed as DumpFailed
     from cluster.state_machine import FrozenState as FrozenState
     from cluster.state_machine import Position as Position
@@ -70,7 +72,9 @@ if TYPE_CHECKING:
     from cluster.transport.handler import peer_handler as peer_handler
     from cluster.transport.handshake import Identity as Identity
     from cluster.transport.transport import Transport as Transport
-    from etcdpy.names.resolver import DnsError as DnsError
+    from etcdpy.base.names.resolver import DnsError as DnsError
+
+etcdpy.base.moved.keep_old_paths(__name__)
 
 _MODULES = {
     "open_member": "embedded.opening",
@@ -79,13 +83,13 @@ _MODULES = {
     "RequestTimeout": "errors",
     "MembershipError": "members.membership",
     "TlsConfig": "tls.contexts",
-    "InitialCluster": "bootstrap",
-    "create_first_member": "bootstrap",
+    "InitialCluster": "start.bootstrap",
+    "create_first_member": "start.bootstrap",
     "ClusterError": "errors",
     "Replica": "replica",
     "ReplicaConfig": "replica",
-    "Runtime": "runtime",
-    "real_runtime": "runtime",
+    "Runtime": "process.runtime",
+    "real_runtime": "process.runtime",
     "Position": "state_machine",
     "StateMachine": "state_machine",
     "DataDir": "storage.data_dir",
@@ -126,8 +130,8 @@ _MODULES = {
     "CorruptLog": "storage.wal.record",
     "CorruptSnapshot": "storage.snapshot_format",
     "DataDirInUse": "storage.data_dir",
-    "CannotJoin": "bootstrap",
-    "NoPeerAnswers": "joining",
+    "CannotJoin": "start.bootstrap",
+    "NoPeerAnswers": "start.joining",
     "ProgramTooOld": "members.cluster_version",
     "TlsError": "tls.contexts",
     "DialError": "transport.dial",

@@ -15,8 +15,8 @@ from typing import Any, Final, Protocol
 
 from cluster.codec import Kind, pack_value, prefix_of, unpack_payload, unpack_value
 from cluster.errors import without_frames
-from cluster.first_state import FirstState
 from cluster.members.cluster_version import FIRST, ClusterVersion, Version
+from cluster.members.first_state import FirstState
 from cluster.members.membership import Member, Membership, MembershipError, unpack_member
 from cluster.proposals import Proposals
 from cluster.state_machine import Position, StateMachine, UnknownCommand

@@ -12,8 +12,8 @@ from typing import Any, Final
 
 from cluster.codec import pack_value, unpack_value
 from cluster.errors import ClusterError
-from cluster.logs import get_logger
 from cluster.members.cluster_version import Version
+from cluster.process.logs import get_logger
 from cluster.ready import TransportPort
 from raft.messages import Message, MessageType
 

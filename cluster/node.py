@@ -18,7 +18,7 @@ from cluster.calls import CALLS_SINCE, Calls
 from cluster.clock import ClusterClock, pack_reading, unpack_reading
 from cluster.codec import Kind, Payload, pack_payload, pack_value, prefix_of, with_other_prefix, with_prefix
 from cluster.command_queue import Asked, Done
-from cluster.disk_status import DiskStatus
+from cluster.disk.disk_status import DiskStatus
 from cluster.errors import (
     ClusterError,
     LeaderChanged,
@@ -30,14 +30,14 @@ from cluster.errors import (
     Stopped,
     without_frames,
 )
-from cluster.logs import get_logger
 from cluster.members.cluster_version import ClusterVersion, Version
 from cluster.members.membership import Member, Membership, MembershipError, pack_member
 from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES, check_reconfiguration
+from cluster.process.logs import get_logger
+from cluster.process.runtime import Timer
 from cluster.proposals import MAX_COMMAND_BYTES, Proposals
 from cluster.reads import ReadDone, Reading, Reads
 from cluster.ready import ApplierPort, StoragePort, TransportPort, process_ready
-from cluster.runtime import Timer
 from raft.errors import InvalidMessage, ProposalDropped
 from raft.messages import NONE, ConfChange, ConfChangeType, EntryType, Message, MessageType, Ready, Role
 from raft.rawnode import RawNode

@@ -15,33 +15,33 @@ from typing import Any, NamedTuple, Protocol
 from cluster.applier import Applier
 from cluster.clock import ClusterClock
 from cluster.committed_log import CommittedLog
-from cluster.data_loss import DataLossCheck
-from cluster.disk_executor import DiskExecutor
-from cluster.disk_handover import DiskHandover
-from cluster.disk_manager import DiskManager
-from cluster.disk_plan import first_history
-from cluster.election_retry import ElectionRetry
+from cluster.disk.disk_executor import DiskExecutor
+from cluster.disk.disk_manager import DiskManager
+from cluster.disk.disk_plan import first_history
+from cluster.elections.data_loss import DataLossCheck
+from cluster.elections.disk_handover import DiskHandover
+from cluster.elections.election_retry import ElectionRetry
+from cluster.elections.first_election import FirstElection
+from cluster.elections.slow_commands import SlowCommands
 from cluster.errors import ClusterError
-from cluster.first_election import FirstElection
-from cluster.leaving import Leaving
-from cluster.logs import get_logger
+from cluster.member_changes.leaving import Leaving
+from cluster.member_changes.promotion import Promotion
+from cluster.member_changes.upgrade import Upgrade
 from cluster.members.cluster_version import FIRST, ClusterVersion, Version, known_from_the_start
 from cluster.members.membership import Member, Membership
 from cluster.members.peers import PeersPort, sync_peers
 from cluster.members.unknown_peers import UnknownPeers
 from cluster.node import ClusterNode, NodeConfig
-from cluster.promotion import Promotion
+from cluster.process.logs import get_logger
+from cluster.process.runtime import Runtime
 from cluster.proposals import Proposals
 from cluster.ready import TransportPort
-from cluster.runtime import Runtime
-from cluster.slow_commands import SlowCommands
 from cluster.state_machine import StateMachine
 from cluster.storage.directory_file import Origin
 from cluster.storage.durable import LAST_FIRST_INDEX, OpenedStorage
 from cluster.storage.failures import DiskFull
 from cluster.transport.introduction import DataCheck
 from cluster.transport.transport import TransportListener
-from cluster.upgrade import Upgrade
 from cluster.window import Window
 from raft.config import Config as RaftConfig
 from raft.messages import Message

@@ -8,7 +8,7 @@ import warnings
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from etcdpy import compiled, own_packages, system
+from etcdpy.base import compiled, own_packages, system
 
 if TYPE_CHECKING:
     from cluster.transport.dial import Connect
@@ -24,12 +24,12 @@ def main(argv: Sequence[str] | None = None, connect: Connect | None = None) -> i
     compiled.prefer()
     # Compiled coroutines cause this warning since Python 3.12. With `-W error`, it would replace their exceptions.
     warnings.filterwarnings("ignore", r"the \(type, exc, tb\) signature of throw")
-    from etcdpy.member import main as member
+    from etcdpy.server.member import main as member
 
     try:
         return member.main(argv, connect)
     except ModuleNotFoundError as missing:
-        from etcdpy.extras import advice
+        from etcdpy.base.extras import advice
 
         print(f"etcdpy: {advice('the server', 'server', missing)}", file=sys.stderr)
         return 1

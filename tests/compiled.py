@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from etcdpy import compiled
+from etcdpy.base import compiled
 
 if not compiled.prefer():
     raise pytest.UsageError("there are no compiled modules of these sources; make compiled says why")

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from etcdpy.names import resolver
+from etcdpy.base.names import resolver
 from etcdpy.testing import Member
 from tests.support import tiers
 from tests.support.fake_dns import FakeDns

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[1]
-PACKAGES = ("raft", "cluster", "etcdpy")
+PACKAGES = ("raft", "cluster", "etcdpy", "tools")
 DOCUMENTS = sorted(document for package in PACKAGES for document in (ROOT / package).rglob("DESIGN.md"))
 MODULES = {file for package in PACKAGES for file in (ROOT / package).rglob("*.py") if file.stem[0] != "_"}
 NAME = re.compile(r"`([\w./]+(?:\.py|/))`")

@@ -31,7 +31,7 @@ def _calls_of(counts: Counter[str], function: str) -> int:
 
 def main() -> int:
     from etcdpy.__main__ import main as serve
-    from etcdpy.process import scheduler  # after this import, the member uses no compiled modules
+    from etcdpy.server.process import scheduler  # after this import, the member uses no compiled modules
 
     # isort: split
     from cluster import node

@@ -1,4 +1,4 @@
-"""Offers this member's first state to the others, until the log has settled it. See `cluster/first_state.py`."""
+"""Offers this member's first state to the others, until the log has settled it (`cluster/members/first_state.py`)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Final
 
 from cluster.embedded.callbacks import result_of
 from cluster.errors import ClusterError
-from cluster.first_state import parts_of
+from cluster.members.first_state import parts_of
 from cluster.replica import Replica
 
 PATIENCE_SECONDS: Final = 2.0

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
 
-from cluster.logs import get_logger
+from cluster.process.logs import get_logger
 from cluster.state_machine import DumpFailed, Position, UnknownCommand
 
 log = get_logger(__name__)

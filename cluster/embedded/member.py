@@ -18,8 +18,8 @@ from cluster.embedded.founding import settle_first_state
 from cluster.embedded.machine import Replicable
 from cluster.embedded.peer_port import PeerPort, valid_urls
 from cluster.errors import LeadershipLost, RequestTimeout, Stopped
-from cluster.logs import get_logger
 from cluster.members.membership import Member, MemberExists, MemberNotFound, MembershipError, compute_member_id
+from cluster.process.logs import get_logger
 from cluster.replica import Replica
 from raft.messages import ConfChangeType
 

@@ -6,15 +6,15 @@ import os
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, closing
 
-from cluster.assembly import Assembly
-from cluster.bootstrap import CannotJoin, InitialCluster
 from cluster.embedded.advice import advise_program
 from cluster.embedded.forks import withheld_from_forks
 from cluster.embedded.machine import CheckedMachine
 from cluster.embedded.member import LocalMember, Machine
 from cluster.embedded.peer_port import PeerPort, checked_urls, valid_urls
-from cluster.joining import NoPeerAnswers
 from cluster.replica import ReplicaConfig
+from cluster.start.assembly import Assembly
+from cluster.start.bootstrap import CannotJoin, InitialCluster
+from cluster.start.joining import NoPeerAnswers
 from cluster.state_machine import DumpFailed
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
@@ -23,9 +23,9 @@ from cluster.storage.failures import DataLost
 from cluster.storage.syncer import WorkerThread
 from cluster.tls.contexts import Tls, TlsConfig
 from cluster.transport.dial import Dialler
-from etcdpy.names.aio import patiently
-from etcdpy.names.resolver import DnsError
-from etcdpy.names.urls import matching
+from etcdpy.base.names.aio import patiently
+from etcdpy.base.names.resolver import DnsError
+from etcdpy.base.names.urls import matching
 
 
 @asynccontextmanager

@@ -10,15 +10,15 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
-from cluster.logs import get_logger
 from cluster.members.json_form import for_peers
 from cluster.members.membership import Membership
+from cluster.process.logs import get_logger
 from cluster.tls.contexts import HANDSHAKE_SECONDS, Tls
 from cluster.transport.handler import peer_handler
 from cluster.transport.transport import Transport
-from etcdpy.names.aio import patiently
-from etcdpy.names.spelling import host_of
-from etcdpy.names.urls import known_addresses
+from etcdpy.base.names.aio import patiently
+from etcdpy.base.names.spelling import host_of
+from etcdpy.base.names.urls import known_addresses
 
 log = get_logger(__name__)
 

@@ -6,10 +6,10 @@ import os
 from collections.abc import Sequence
 from contextlib import closing
 
-from cluster import new_cluster
 from cluster.embedded.machine import CheckedMachine, Replicable
 from cluster.embedded.peer_port import checked_urls
 from cluster.members.cluster_version import ClusterVersion
+from cluster.recovery import new_cluster
 from cluster.replica import ReplicaConfig
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk

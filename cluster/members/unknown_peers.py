@@ -14,9 +14,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from cluster.logs import get_logger
 from cluster.members.membership import Membership
 from cluster.members.peers import PeersPort
+from cluster.process.logs import get_logger
 from raft.quorum import majority
 
 PAUSE_SECONDS = 0.2

@@ -17,7 +17,7 @@ import stat
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-from cluster.logs import get_logger
+from cluster.process.logs import get_logger
 from cluster.storage.disk import RealDisk
 
 log = get_logger(__name__)

@@ -1,7 +1,7 @@
 """The file `member/identity`: what tells this data directory from all others, and what it knows about those of peers.
 
-The file has a CRC-32, and a `Directory` in msgpack. `cluster/data_loss.py` explains how it is used. Version 0.2 ignores
-the file, so a directory without it is valid.
+The file has a CRC-32, and a `Directory` in msgpack. `cluster/elections/data_loss.py` explains how it is used. Version
+0.2 ignores the file, so a directory without it is valid.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 import msgpack
 
-from cluster.logs import get_logger
+from cluster.process.logs import get_logger
 from cluster.storage.disk import Disk, opened, replace_file
 from cluster.storage.syncer import Syncer
 

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final, NamedTuple, Protocol
 
-from cluster import system
+from cluster.process import system
 from cluster.storage.failures import DiskFull, StorageFailed
 
 SECTOR_BYTES: Final = 512

@@ -20,7 +20,7 @@ from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster.logs import get_logger
+from cluster.process.logs import get_logger
 from cluster.storage.clock_file import ClockFile
 from cluster.storage.directory_file import (
     Directory,

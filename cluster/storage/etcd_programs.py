@@ -19,7 +19,7 @@ import itertools
 import os
 from typing import Final
 
-from cluster.logs import get_logger
+from cluster.process.logs import get_logger
 from cluster.storage.disk import Disk, opened, replace_file
 from cluster.storage.wal.record import CorruptLog
 from cluster.storage.wal.repair import list_segments

@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterator
 from random import Random
 from typing import Final
 
-from cluster.logs import get_logger
+from cluster.process.logs import get_logger
 from cluster.storage.disk import NO_SPACE_ERRORS, UNLIMITED_BYTES, Disk
 from cluster.storage.space import Free
 from cluster.storage.wal import segment, wal

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from cluster.logs import get_logger
+from cluster.process.logs import get_logger
 from cluster.storage.snapshot_files import SNAPSHOTS_KEPT, Snapshotter
 from cluster.storage.wal.wal import WAL
 from raft.messages import Snapshot

@@ -30,7 +30,7 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from cluster.logs import get_logger
+from cluster.process.logs import get_logger
 from cluster.storage.disk import Disk, opened, syncing, writing
 from cluster.storage.snapshot_format import (
     _MAGIC,

@@ -14,7 +14,7 @@ from functools import partial
 from queue import SimpleQueue
 from typing import Any, Protocol, TypeVar
 
-from cluster.logs import get_logger
+from cluster.process.logs import get_logger
 from cluster.storage.failures import StorageFailed
 
 log = get_logger(__name__)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 
-from cluster.logs import get_logger
+from cluster.process.logs import get_logger
 from cluster.storage.disk import Disk, shrink
 from cluster.storage.wal.segment import TEMPORARY_SUFFIX
 

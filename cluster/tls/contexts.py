@@ -23,7 +23,7 @@ from typing import NamedTuple, cast
 
 from cryptography import x509
 
-from cluster.logs import get_logger
+from cluster.process.logs import get_logger
 from cluster.tls.certificate import (
     Certificate,
     chain_of,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from cluster.logs import get_logger
+from cluster.process.logs import get_logger
 
 REPEAT_SECONDS = 10.0
 

@@ -18,12 +18,12 @@ from urllib.parse import unquote, urlsplit
 import httptools
 
 from cluster.errors import without_frames
-from cluster.system import limit_unacknowledged_time
+from cluster.process.system import limit_unacknowledged_time
 from cluster.tls.certificate import Certificate, names_one_of
 from cluster.tls.contexts import Tls
-from etcdpy.names import aio
-from etcdpy.names.resolver import DnsError, problem_with
-from etcdpy.names.spelling import certified_host, host_of
+from etcdpy.base.names import aio
+from etcdpy.base.names.resolver import DnsError, problem_with
+from etcdpy.base.names.spelling import certified_host, host_of
 
 MAX_HEAD_BYTES = 16 << 10
 MAX_ANSWER_BYTES = 1 << 20

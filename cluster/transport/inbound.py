@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import cast
 
-from cluster.logs import get_logger
+from cluster.process.logs import get_logger
 from cluster.transport.frame import FrameError, FrameReader
 from raft.messages import Message, MessageType
 

@@ -1,7 +1,7 @@
 """What two members tell each other about their data directories, in one header of the handshake and of its response.
 
-The transport only carries it. `cluster/data_loss.py` decides what follows from it. Version 0.2 sends no such header,
-and ignores it.
+The transport only carries it. `cluster/elections/data_loss.py` decides what follows from it. Version 0.2 sends no such
+header, and ignores it.
 """
 
 from __future__ import annotations

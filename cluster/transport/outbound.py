@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from cluster.logs import get_logger
+from cluster.process.logs import get_logger
 from cluster.transport.frame import PING, FrameError, add_frame
 from cluster.transport.stats import TransportStats
 from raft.messages import Message, MessageType

@@ -12,7 +12,7 @@ import random
 from collections.abc import Callable, Sequence
 
 from cluster.errors import without_frames
-from cluster.logs import get_logger
+from cluster.process.logs import get_logger
 from cluster.transport.dial import Connection, DialError, Dialler, describe, dns_problem
 from cluster.transport.handshake import (
     CONFLICT,
@@ -30,7 +30,7 @@ from cluster.transport.introduction import DataCheck, Introduction, as_header, f
 from cluster.transport.outbound import Outbound
 from cluster.transport.questions import ask_members
 from cluster.transport.stats import TransportStats
-from etcdpy.names.urls import places
+from etcdpy.base.names.urls import places
 
 HANDSHAKE_SECONDS = 5.0
 PING_SECONDS = 1.0

@@ -11,8 +11,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from cluster.logs import get_logger
 from cluster.members.membership import Member, Membership
+from cluster.process.logs import get_logger
 from cluster.tls.certificate import Certificate
 from cluster.transport.dial import Dialler
 from cluster.transport.introduction import DataCheck, Introduction

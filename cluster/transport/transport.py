@@ -12,9 +12,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from cluster.errors import without_frames
-from cluster.log_once import LogOnce
-from cluster.logs import get_logger
 from cluster.members.membership import Member, Membership
+from cluster.process.log_once import LogOnce
+from cluster.process.logs import get_logger
 from cluster.tls.certificate import Certificate
 from cluster.transport.dial import DialError, Dialler
 from cluster.transport.handshake import CONFLICT, GONE, Identity, Refusal, check, stated_urls, stated_version

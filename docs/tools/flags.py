@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from itertools import groupby
 
 from docs.tools import markdown
-from etcdpy.config.config import FLAGS
-from etcdpy.config.flags import PREFIX, Flag
+from etcdpy.server.config.config import FLAGS
+from etcdpy.server.config.flags import PREFIX, Flag
 
 INTRODUCTION = """\
 These are the flags of `etcdpy`, which runs one member. A flag on the command line has priority over its environment

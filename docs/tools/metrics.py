@@ -19,10 +19,10 @@ import uvloop
 
 from cluster.storage.data_dir import DataDir
 from docs.tools import absent_metrics, markdown
-from etcdpy.config.config import Config
-from etcdpy.golang.url import Url
-from etcdpy.member.server import open_server
-from etcdpy.monitoring.scrapes import Scrapes
+from etcdpy.base.golang.url import Url
+from etcdpy.server.config.config import Config
+from etcdpy.server.member.server import open_server
+from etcdpy.server.monitoring.scrapes import Scrapes
 from etcdpy.testing.ports import reserved_ports
 
 SOURCE = Path(__file__).parents[2] / "etcdpy"
@@ -100,7 +100,7 @@ async def _of_member(directory: str, client_port: int, peer_port: int) -> list[D
         initial_cluster={"default": (str(peer),)},
     )
     files = DataDir.open(directory, None)
-    with patch("etcdpy.member.ports.Scrapes", wraps=Scrapes) as scrapes:
+    with patch("etcdpy.server.member.ports.Scrapes", wraps=Scrapes) as scrapes:
         server = await open_server(config, files)
         try:
             await server.start()

@@ -22,14 +22,14 @@ from etcdpy.agent.status import tolerance
 from etcdpy.agent.store import REPORT_TTL, Member, Store
 from etcdpy.agent.tasks import Tasks
 from etcdpy.agent.wire import Message
+from etcdpy.base.pki.certificates import PkiError
+from etcdpy.base.pki.files import read_certificate
 from etcdpy.client import AsyncClient, EtcdError
-from etcdpy.monitoring.health_socket import serve_health
-from etcdpy.pki.certificates import PkiError
-from etcdpy.pki.files import read_certificate
-from etcdpy.process.systemd import notify
 from etcdpy.registry.formats import SERVICES
 from etcdpy.registry.monitoring import Metric, Monitor
 from etcdpy.registry.sweeping import Sweeper
+from etcdpy.server.monitoring.health_socket import serve_health
+from etcdpy.server.process.systemd import notify
 
 log = logging.getLogger(__name__)
 

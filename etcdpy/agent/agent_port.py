@@ -27,7 +27,7 @@ from etcdpy.agent.roster import Roster, hosts_in, parse_name
 from etcdpy.agent.store import Store
 from etcdpy.agent.tokens import Token, verify_token
 from etcdpy.agent.wire import Message
-from etcdpy.pki.certificates import KeyPair, describe
+from etcdpy.base.pki.certificates import KeyPair, describe
 from etcdpy.registry.dns.address import Address
 
 log = logging.getLogger(__name__)

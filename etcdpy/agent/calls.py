@@ -22,7 +22,7 @@ from etcdpy.agent.directory import Directory
 from etcdpy.agent.errors import AgentError, Removed, Unreachable
 from etcdpy.agent.tokens import GET_ANOTHER, Token
 from etcdpy.agent.wire import Message
-from etcdpy.pki.certificates import CLOCK_SKEW
+from etcdpy.base.pki.certificates import CLOCK_SKEW
 
 CALL_SECONDS: Final = 3.0
 CHECK_JOIN: Final = (

@@ -19,9 +19,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
 
 from etcdpy.agent.directory import Directory, State, replace_file
-from etcdpy.pki import certificates
-from etcdpy.pki.certificates import KeyPair, Kind, Period, PkiError, describe
-from etcdpy.pki.files import read_certificate, read_pair, write_pair
+from etcdpy.base.pki import certificates
+from etcdpy.base.pki.certificates import KeyPair, Kind, Period, PkiError, describe
+from etcdpy.base.pki.files import read_certificate, read_pair, write_pair
 
 LIFETIME: Final = timedelta(days=365)
 RENEW_AFTER: Final = timedelta(days=30)

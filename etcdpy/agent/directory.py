@@ -18,8 +18,8 @@ from enum import StrEnum
 from pathlib import Path
 
 from etcdpy.agent.errors import AgentError
-from etcdpy.pki.files import DIRECTORY_MODE, FILE_MODE, PairFiles
-from etcdpy.system import sync
+from etcdpy.base.pki.files import DIRECTORY_MODE, FILE_MODE, PairFiles
+from etcdpy.base.system import sync
 
 
 class Role(StrEnum):

@@ -19,8 +19,8 @@ from etcdpy.agent.starting import why_unusable
 from etcdpy.agent.store import Member, Store
 from etcdpy.agent.supervisor import Supervisor, own_member
 from etcdpy.agent.tasks import Tasks
+from etcdpy.base.pki.files import read_pair
 from etcdpy.client import EtcdError
-from etcdpy.pki.files import read_pair
 
 log = logging.getLogger(__name__)
 

@@ -12,10 +12,10 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-from etcdpy import compiled
 from etcdpy.agent.addresses import client_url, peer_url
 from etcdpy.agent.credentials import PEER
 from etcdpy.agent.directory import Directory, Role, State
+from etcdpy.base import compiled
 
 STOP_SECONDS: Final = 15.0
 """A member's own deadline is shorter."""

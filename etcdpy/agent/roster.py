@@ -21,7 +21,7 @@ from typing import Any, Final, NamedTuple
 from etcdpy.agent import credentials
 from etcdpy.agent.directory import Directory, replace_file
 from etcdpy.agent.errors import AgentError
-from etcdpy.pki.certificates import MAX_COMMON_NAME, KeyPair
+from etcdpy.base.pki.certificates import MAX_COMMON_NAME, KeyPair
 
 LONGEST_NAME: Final = MAX_COMMON_NAME - len(credentials.PLAIN_PREFIX)
 REMEMBERED_SECONDS: Final = 2 * credentials.LIFETIME.total_seconds()

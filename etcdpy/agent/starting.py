@@ -24,11 +24,11 @@ from etcdpy.agent.errors import AgentError, Removed, Unreachable
 from etcdpy.agent.roster import parse_name
 from etcdpy.agent.store import REPORT_TTL, Store
 from etcdpy.agent.tokens import GET_ANOTHER, Token
+from etcdpy.base.names import aio
+from etcdpy.base.names.resolver import DnsError
+from etcdpy.base.pki.certificates import PkiError
+from etcdpy.base.pki.files import read_certificate, read_pair
 from etcdpy.client import EtcdError
-from etcdpy.names import aio
-from etcdpy.names.resolver import DnsError
-from etcdpy.pki.certificates import PkiError
-from etcdpy.pki.files import read_certificate, read_pair
 
 log = logging.getLogger(__name__)
 

@@ -18,7 +18,7 @@ from typing import Final, Self
 
 from etcdpy.agent.credentials import fingerprint
 from etcdpy.agent.errors import AgentError
-from etcdpy.pki.certificates import KeyPair
+from etcdpy.base.pki.certificates import KeyPair
 
 PREFIX: Final = "etcdpy1-"
 GET_ANOTHER: Final = "Run `etcdpyctl agent token` on a host with a member"

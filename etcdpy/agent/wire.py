@@ -25,11 +25,11 @@ from cryptography import x509
 from etcdpy.agent.addresses import AGENT_PORT
 from etcdpy.agent.credentials import ROOT
 from etcdpy.agent.errors import AgentError, Removed, Unreachable
+from etcdpy.base.golang.openssl import describe
+from etcdpy.base.names import aio
+from etcdpy.base.pki import certificates
+from etcdpy.base.pki.files import FILE_MODE
 from etcdpy.client import EtcdError
-from etcdpy.golang.openssl import describe
-from etcdpy.names import aio
-from etcdpy.pki import certificates
-from etcdpy.pki.files import FILE_MODE
 from etcdpy.registry.instance import with_port
 
 log = logging.getLogger(__name__)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import sys
 
-from etcdpy import own_packages
+from etcdpy.base import own_packages
 
 
 def main() -> None:
     own_packages.prefer()
     if "snapshot" in sys.argv:  # only these commands gain more than the check of the sources costs
-        from etcdpy import compiled
+        from etcdpy.base import compiled
 
         compiled.prefer()
     from etcdpy.cli import main as command

@@ -21,7 +21,6 @@ from typing import Any, Final, NamedTuple
 
 import click
 
-from etcdpy import extras
 from etcdpy.agent import wire
 from etcdpy.agent.addresses import AGENT_PORT, Port, client_url, parse_address
 from etcdpy.agent.agent import Restart, leave_while_stopped, run_agent
@@ -32,21 +31,22 @@ from etcdpy.agent.starting import Options, start, why_unusable
 from etcdpy.agent.status import Status, gather_facts, status_of
 from etcdpy.agent.store import Store
 from etcdpy.agent.tokens import PREFIX, Token, make_token
+from etcdpy.base import extras
+from etcdpy.base.golang.duration import parse_duration
+from etcdpy.base.pki.certificates import PkiError
+from etcdpy.base.pki.files import read_pair
 from etcdpy.cli.catalog import serve_catalog
 from etcdpy.cli.dns import Settings, serve_dns
 from etcdpy.cli.service.flags import read_address
 from etcdpy.cli.serving import monitored, until_stopped
 from etcdpy.client import AsyncClient, EtcdError
-from etcdpy.golang.duration import parse_duration
-from etcdpy.pki.certificates import PkiError
-from etcdpy.pki.files import read_pair
-from etcdpy.process import descriptors
 from etcdpy.registry.dns.address import PORT, Address
 from etcdpy.registry.dns.nearby import is_nearby
 from etcdpy.registry.dns.upstreams import RESOLV_CONF
 from etcdpy.registry.formats import DOMAIN, SERVICES, skydns_directory
 from etcdpy.registry.instance import split_port
 from etcdpy.registry.monitoring import Listen, Monitor, Parts
+from etcdpy.server.process import descriptors
 
 CATALOG_PORT: Final = 8500
 DNS_TTL: Final = 5

@@ -14,7 +14,6 @@ from etcdpy.cli.dns import domain, prefix
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.serving import collect_garbage, listening, metrics_listen, monitored, until_stopped
 from etcdpy.client import AsyncClient
-from etcdpy.process import descriptors
 from etcdpy.registry.catalogue import read_instance
 from etcdpy.registry.consul.api import Api
 from etcdpy.registry.consul.hosts import claims_directories
@@ -22,6 +21,7 @@ from etcdpy.registry.consul.state import State
 from etcdpy.registry.formats import skydns_directory
 from etcdpy.registry.loading import Loader
 from etcdpy.registry.monitoring import Listen, Metric, Monitor, copy_metrics
+from etcdpy.server.process import descriptors
 
 
 @click.command()

@@ -14,7 +14,7 @@ from typing import Final
 
 import click
 
-from etcdpy import own_packages
+from etcdpy.base import own_packages
 from etcdpy.cli import guard, system
 
 GRACE_SECONDS: Final = 5.0

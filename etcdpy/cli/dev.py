@@ -11,9 +11,9 @@ from typing import Final
 
 import click
 
-from etcdpy import extras
+from etcdpy.base import extras
+from etcdpy.base.pki.certificates import PkiError
 from etcdpy.cli.dev_layout import DEFAULT_MEMBERS, DEFAULT_PORT, Layout, prepare
-from etcdpy.pki.certificates import PkiError
 from etcdpy.testing.certificates import issue_certificates
 from etcdpy.testing.cluster import PROGRAM, Member, eventually
 from etcdpy.testing.ports import HOST

@@ -16,7 +16,6 @@ from etcdpy.cli.connecting import connects, print_warnings
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.serving import collect_garbage, metrics_listen, monitored, until_stopped
 from etcdpy.client import AsyncClient
-from etcdpy.process import descriptors
 from etcdpy.registry.addresses import own_address, own_address_async
 from etcdpy.registry.copy import Encode
 from etcdpy.registry.dns.address import Address
@@ -33,6 +32,7 @@ from etcdpy.registry.dns.zone import Zone
 from etcdpy.registry.formats import DOMAIN, SERVICES, skydns_directory
 from etcdpy.registry.loading import Loader
 from etcdpy.registry.monitoring import Listen, Metric, Monitor, copy_metrics
+from etcdpy.server.process import descriptors
 
 
 class _AddressType(click.ParamType[Address]):

@@ -6,12 +6,12 @@ import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
+from etcdpy.base.golang.flags import FlagError, HelpRequested
 from etcdpy.cli import other_api
 from etcdpy.cli.etcdctl import program
 from etcdpy.cli.etcdctl.command import BAD_ARGUMENTS, Command, Options, read_options, take_flags
 from etcdpy.cli.etcdctl.connection import Connection
 from etcdpy.client.errors import EtcdError, KeyNotFound, NoV2Api
-from etcdpy.golang.flags import FlagError, HelpRequested
 
 
 def run(name: str, global_words: Sequence[str], words: Sequence[str], environment: Mapping[str, str]) -> int:

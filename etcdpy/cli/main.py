@@ -15,11 +15,11 @@ from pathlib import Path
 from typing import Final
 
 from etcdpy import __version__
+from etcdpy.base.golang.flags import FlagError
 from etcdpy.cli import from_etcdctl, subjects
 from etcdpy.cli.etcdctl import program
 from etcdpy.cli.etcdctl.command import UNKNOWN_COMMAND, read_options, take_flags
 from etcdpy.cli.subjects import command_names
-from etcdpy.golang.flags import FlagError
 
 INVALID_COMMAND_LINE: Final = 2
 
@@ -37,8 +37,8 @@ def main() -> None:
             print(f"{name}: {error.strerror or error}", file=sys.stderr)
         code = 1
     except ModuleNotFoundError as missing:
+        from etcdpy.base.extras import advice
         from etcdpy.cli.more import extra_of
-        from etcdpy.extras import advice
 
         first_words = {name.split()[0] for name in command_names()}
         command = next((word for word in sys.argv[1:] if word in first_words), "")

@@ -37,8 +37,8 @@ def rebuild_command(flags: Options, data_dir: Path, wal_dir: Path | None, name: 
     # Imported late, so that other commands don't load these parts of the server.
     from cluster.storage.data_dir import DataDir
     from cluster.storage.disk import RealDisk
-    from etcdpy.offline.members_api import MembersApi
-    from etcdpy.offline.rebuild import give_to_owner, rebuild, refuse_etcd
+    from etcdpy.recovery.members_api import MembersApi
+    from etcdpy.recovery.rebuild import give_to_owner, rebuild, refuse_etcd
 
     with _failures():
         try:
@@ -74,8 +74,8 @@ def _failures() -> Iterator[None]:
     """Shows expected failures as one line, without a traceback."""
     from cluster.storage.data_dir import DataDirInUse
     from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
-    from etcdpy.offline.members_api import ApiError
-    from etcdpy.offline.rebuild import CannotRebuild
+    from etcdpy.recovery.members_api import ApiError
+    from etcdpy.recovery.rebuild import CannotRebuild
 
     try:
         yield

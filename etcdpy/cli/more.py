@@ -8,8 +8,8 @@ from typing import Final
 
 import click
 
-from etcdpy.extras import advice, missing
-from etcdpy.system import IS_UNIX, NEEDS_UNIX
+from etcdpy.base.extras import advice, missing
+from etcdpy.base.system import IS_UNIX, NEEDS_UNIX
 
 MODULES: Final = {
     "v3": "v3",

@@ -14,9 +14,9 @@ from pathlib import Path
 import click
 from cryptography import x509
 
-from etcdpy.pki import certificates
-from etcdpy.pki.certificates import Description, KeyPair, Kind, Period, PkiError
-from etcdpy.pki.files import (
+from etcdpy.base.pki import certificates
+from etcdpy.base.pki.certificates import Description, KeyPair, Kind, Period, PkiError
+from etcdpy.base.pki.files import (
     PairFiles,
     read_certificate,
     read_certificates,

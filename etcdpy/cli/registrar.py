@@ -13,6 +13,7 @@ from urllib.parse import unquote
 
 import click
 
+from etcdpy.base.golang.flags import FlagError, HelpRequested, flags_first, parse_flags
 from etcdpy.cli.clients import async_client_of
 from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.command import Flag, take_flags
@@ -21,7 +22,6 @@ from etcdpy.cli.flags import in_spelling_of_click
 from etcdpy.cli.service.flags import domain, formats
 from etcdpy.cli.serving import metrics_listen, monitored, until_stopped
 from etcdpy.client import NoV2Api
-from etcdpy.golang.flags import FlagError, HelpRequested, flags_first, parse_flags
 from etcdpy.registry.containers.daemon import StaleSocket
 from etcdpy.registry.containers.entries import Layout
 from etcdpy.registry.containers.registrar import UNREACHABLE, Registrar

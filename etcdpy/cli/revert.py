@@ -17,9 +17,9 @@ from etcdpy.cli.etcdctl.command import canonical
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.reverting import Request
 from etcdpy.mirror.tree import is_within
-from etcdpy.revert import undo_file, v2
-from etcdpy.revert.outcome import Outcome
-from etcdpy.revert.plan import Entry, plan_v2
+from etcdpy.recovery.revert import undo_file, v2
+from etcdpy.recovery.revert.outcome import Outcome
+from etcdpy.recovery.revert.plan import Entry, plan_v2
 
 
 class _Past(NamedTuple):

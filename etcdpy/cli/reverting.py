@@ -15,17 +15,17 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import click
 
-from etcdpy import moments
 from etcdpy.cli.connecting import given_connection_flags
 from etcdpy.cli.etcdctl.snapshot_terminal import progress_line
 from etcdpy.cli.tree import printable
 from etcdpy.client import EtcdError, Member
 from etcdpy.client.v3 import Item
-from etcdpy.revert.outcome import Outcome
-from etcdpy.revert.plan import Change, Entry, Plan
+from etcdpy.recovery import moments
+from etcdpy.recovery.revert.outcome import Outcome
+from etcdpy.recovery.revert.plan import Change, Entry, Plan
 
 if TYPE_CHECKING:
-    from etcdpy.revert.backup import Backup
+    from etcdpy.recovery.revert.backup import Backup
 
 PREVIEW_LINES: Final = 200
 SMALL_CHANGES: Final = 128
@@ -33,7 +33,7 @@ SMALL_CHANGES: Final = 128
 
 
 class Request(NamedTuple):
-    """The command line of a revert. `command` is its name, and `until` a time of `etcdpy.moments`."""
+    """The command line of a revert. `command` is its name, and `until` a time of `etcdpy.recovery.moments`."""
 
     command: str
     prefixes: Sequence[str]
@@ -92,9 +92,9 @@ def require_terminal(*, dry_run: bool, yes: bool) -> None:
 
 def load_backup(request: Request) -> Backup:
     from cluster.storage.failures import DataCorrupt
-    from etcdpy.offline.archive.recovery import Until
-    from etcdpy.offline.snapshot_file import InvalidSnapshot
-    from etcdpy.revert.backup import Backup
+    from etcdpy.recovery.archive.recovery import Until
+    from etcdpy.recovery.revert.backup import Backup
+    from etcdpy.recovery.snapshot_file import InvalidSnapshot
 
     assert request.source is not None
     if request.until is not None:

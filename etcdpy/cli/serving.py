@@ -12,9 +12,9 @@ from typing import Final
 import click
 from aiohttp import web
 
-from etcdpy.process.garbage import GarbageCollection
 from etcdpy.registry.loading import Loader
 from etcdpy.registry.monitoring import Listen, Metric, monitoring, serving
+from etcdpy.server.process.garbage import GarbageCollection
 
 GARBAGE_SECONDS: Final = 60.0
 

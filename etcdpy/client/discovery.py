@@ -11,10 +11,10 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Final
 
+from etcdpy.base.names.spelling import normal_host
 from etcdpy.client.endpoints import Endpoint, Endpoints
 from etcdpy.client.flow import Exchange, Flow
 from etcdpy.client.http import Answer, ConnectionFailed, Request
-from etcdpy.names.spelling import normal_host
 
 _LOCAL_HOST: Final = re.compile(r"(.+\.)?localhost(\.localdomain)?\.?|(::ffff:)?127(\.\d+){3}|0\.0\.0\.0|[0:]+:1?")
 _LOCALHOST: Final = ("localhost", "127.0.0.1", "0.0.0.0")

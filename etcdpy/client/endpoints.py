@@ -11,7 +11,7 @@ from math import inf
 from typing import Final
 from urllib.parse import urlsplit
 
-from etcdpy.names.spelling import certified_host, host_of
+from etcdpy.base.names.spelling import certified_host, host_of
 
 DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 UNIX_URL: Final = re.compile(r"(?P<scheme>unixs?):(?://(?P<path>[^\0]+)|(?P<short>(?!//|\d+$)[^\0]+))")

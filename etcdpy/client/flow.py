@@ -9,10 +9,10 @@ import time
 from collections.abc import Generator
 from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
+from etcdpy.base.system import CLOCK_WITH_SUSPEND
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import EtcdError
 from etcdpy.client.http import Answer, ConnectionFailed, Request
-from etcdpy.system import CLOCK_WITH_SUSPEND
 
 T = TypeVar("T")
 

@@ -11,14 +11,14 @@ import socket
 import ssl
 from typing import Final
 
+from etcdpy.base.golang.openssl import describe
+from etcdpy.base.names import staggered
+from etcdpy.base.names.resolver import DnsError
+from etcdpy.base.system import keep_alive_options
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.http import ConnectionFailed, WrongScheme
 from etcdpy.client.signals import is_from_signal_handler
 from etcdpy.client.tls import for_connection
-from etcdpy.golang.openssl import describe
-from etcdpy.names import staggered
-from etcdpy.names.resolver import DnsError
-from etcdpy.system import keep_alive_options
 
 _KEEP_ALIVE: Final = keep_alive_options(idle=5, interval=2, count=3)
 """After 5 idle seconds, the kernel asks the other side every 2 seconds, and ends the connection after 3 questions. This

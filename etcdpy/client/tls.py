@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from typing import Final
 from weakref import WeakKeyDictionary, WeakSet
 
+from etcdpy.base.golang import openssl
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.http import ConnectionFailed
-from etcdpy.golang import openssl
 
 File = str | os.PathLike[str]
 _HOST: Final = re.compile(r"[\w-]{1,63}(\.[\w-]{1,63})*\.?|[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:.]*")

@@ -7,7 +7,7 @@ import secrets
 from collections.abc import Iterable
 from pathlib import Path
 
-from etcdpy import system
+from etcdpy.base import system
 from etcdpy.mirror.text_files import decode, encoding_of
 
 

@@ -9,10 +9,10 @@ from functools import partial
 from ipaddress import ip_address
 from typing import Final
 
+from etcdpy.base.names import aio
+from etcdpy.base.names.resolver import DnsError, Lookup, look_up_all
+from etcdpy.base.names.urls import patiently
 from etcdpy.client.search import BaseSession
-from etcdpy.names import aio
-from etcdpy.names.resolver import DnsError, Lookup, look_up_all
-from etcdpy.names.urls import patiently
 from etcdpy.registry.system import avoid_temporary_address, interface_addresses
 
 ELSEWHERE: Final = ("192.0.2.1", "2001:db8::1")

@@ -13,13 +13,13 @@ from functools import cache, partial
 from typing import IO, Final, TypeAlias
 from urllib.parse import quote, urljoin, urlsplit
 
+from etcdpy.base.names import staggered
+from etcdpy.base.names.spelling import host_of
 from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.endpoints import DEFAULT_PORTS, Endpoint
 from etcdpy.client.flow import Flow, Open, Stream, now
 from etcdpy.client.http import Answer, ConnectionFailed, Request
 from etcdpy.client.tls import make_context
-from etcdpy.names import staggered
-from etcdpy.names.spelling import host_of
 from etcdpy.registry.instance import Instance, with_port
 from etcdpy.registry.system import is_udp_port_bound
 

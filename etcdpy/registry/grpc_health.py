@@ -6,13 +6,13 @@ import contextlib
 import ssl
 from typing import Final
 
+from etcdpy.base.protocol.kinds import INT64, Field, Message
+from etcdpy.base.protocol.status import DEADLINE_EXCEEDED
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.flow import Call, Flow, Reply
 from etcdpy.client.http import ConnectionFailed, timed_out
 from etcdpy.client.v3.blocking.channels import Channels
 from etcdpy.client.v3.codec import decode
-from etcdpy.protocol.kinds import INT64, Field, Message
-from etcdpy.protocol.status import DEADLINE_EXCEEDED
 
 PATH: Final = "/grpc.health.v1.Health/Check"
 RESPONSE: Final = Message("grpc.health.v1.HealthCheckResponse", Field("status", 1, INT64))

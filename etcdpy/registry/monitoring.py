@@ -13,9 +13,9 @@ from prometheus_client import CONTENT_TYPE_PLAIN_0_0_4, CollectorRegistry, Proce
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
+from etcdpy.base.system import keep_alive_options
 from etcdpy.registry.instance import split_port, with_port
 from etcdpy.registry.loading import Loader
-from etcdpy.system import keep_alive_options
 
 BACKLOG: Final = 4096
 """After a restart, all readers of the catalog connect at once."""

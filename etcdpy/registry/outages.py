@@ -21,6 +21,7 @@ from datetime import UTC, datetime
 from math import inf
 from typing import Any, Final, NamedTuple
 
+from etcdpy.base.golang.duration import parse_duration
 from etcdpy.client.errors import ClientClosed, EtcdError, HistoryCleared, from_body
 from etcdpy.client.flow import Flow, Receive, now
 from etcdpy.client.http import ConnectionFailed, Request
@@ -29,7 +30,6 @@ from etcdpy.client.recipes.keeping import REFRESHES_PER_TTL
 from etcdpy.client.session import Session
 from etcdpy.client.values import Event, Node, Resync, read_event
 from etcdpy.client.watching import REMOVALS, read_rest
-from etcdpy.golang.duration import parse_duration
 
 UNKNOWN_TTL: Final = 10
 """A key tells only how long it has left. So this stands for the TTL of an entry that a reader first sees after an

@@ -12,7 +12,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
 
-from etcdpy.system import IS_UNIX
+from etcdpy.base.system import IS_UNIX
 
 CLIENT_PORTS_FILE: Final = Path("/proc/sys/net/ipv4/ip_local_port_range")
 _DYNAMIC_PORTS: Final = range(49152, 65536)

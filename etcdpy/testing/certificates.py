@@ -16,8 +16,8 @@ def issue_certificates(directory: Path, hosts: Sequence[str]) -> list[str]:
     """Writes new certificates for the members, and returns their flags. An authority in `ca.pem` is kept, so that
     clients go on trusting it."""
     # Imported late, because plain HTTP doesn't need `cryptography`.
-    from etcdpy.pki.certificates import Kind, Period, issue, make_authority
-    from etcdpy.pki.files import PairFiles, read_pair, write_pair
+    from etcdpy.base.pki.certificates import Kind, Period, issue, make_authority
+    from etcdpy.base.pki.files import PairFiles, read_pair, write_pair
 
     period = Period.from_now(_real_time(directory), DAYS)
     files = PairFiles.of(directory / "ca.pem")

@@ -20,7 +20,7 @@ from collections.abc import Mapping, Sequence
 from subprocess import Popen  # a later test may mock `subprocess.Popen`
 from typing import Final
 
-SERVER: Final = ("etcdpy.member.main", "etcdpy.member.server", "uvloop", "encodings.idna")
+SERVER: Final = ("etcdpy.server.member.main", "etcdpy.server.member.server", "uvloop", "encodings.idna")
 """The modules of a member's template."""
 READ_AT_START: Final = (
     *("PYTHON", "LANG=", "LC_", "LD_", "DYLD_", "GLIBC_", "MALLOC_", "OPENSSL_"),

@@ -26,13 +26,13 @@ import sys
 import time
 from collections.abc import Sequence
 
-from etcdpy import compiled, own_packages
+from etcdpy.base import compiled, own_packages
 
 
 def preload(modules: Sequence[str]) -> None:
     gc.disable()
     own_packages.prefer()
-    if "etcdpy.member.main" in modules:
+    if "etcdpy.server.member.main" in modules:
         compiled.prefer = functools.cache(compiled.prefer)  # otherwise each member would read all sources again
         compiled.prefer()
     os.environ["SSL_CERT_FILE"] = os.devnull  # otherwise the import of aiohttp reads the system's certificates

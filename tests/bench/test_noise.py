@@ -13,8 +13,8 @@ from bench.noise.gauges import Delays
 from bench.noise.messages import as_json, as_protobuf, field, values
 from bench.noise.trial import wrong_events
 from bench.noise.wires import Tally
-from etcdpy.protocol.methods import METHODS
-from etcdpy.v3.grpc import codec
+from etcdpy.base.protocol.methods import METHODS
+from etcdpy.server.v3.grpc import codec
 
 V3_CALLS = {name: call for name, kind in KINDS.items() if isinstance(call := kind.call(Sizes(1)), V3Call)}
 

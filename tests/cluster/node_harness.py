@@ -13,7 +13,7 @@ from typing import Any
 from cluster.applier import Applier, SavedState
 from cluster.clock import ClusterClock
 from cluster.codec import pack_value, unpack_value
-from cluster.disk_status import DiskStatus, Reason
+from cluster.disk.disk_status import DiskStatus, Reason
 from cluster.members.cluster_version import ClusterVersion
 from cluster.members.membership import Member, Membership
 from cluster.node import ClusterNode, NodeConfig

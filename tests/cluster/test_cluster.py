@@ -10,8 +10,8 @@ import pytest
 
 import cluster
 from cluster.codec import Kind, Payload, pack_commands, pack_value, prefix_of, unpack_payload, with_prefix
+from cluster.process.runtime import real_runtime
 from cluster.ready import process_ready
-from cluster.runtime import real_runtime
 from raft.messages import ConfState, Entry, Message, MessageType, Ready, Snapshot
 from tests.cluster.storage.storage_harness import Pause, finish
 

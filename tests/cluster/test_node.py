@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 
 from cluster.codec import Kind, pack_value, prefix_of, with_prefix
-from cluster.disk_status import DiskStatus
+from cluster.disk.disk_status import DiskStatus
 from cluster.errors import (
     LearnerNotReady,
     NoSpace,

@@ -56,8 +56,8 @@ def parameters(name, function):
 
 
 def server_flags():
-    from etcdpy.config.config import FLAGS
-    from etcdpy.config.foreign_flags import FOREIGN
+    from etcdpy.server.config.config import FLAGS
+    from etcdpy.server.config.foreign_flags import FOREIGN
 
     return (f"flag etcdpy --{flag.name}" for flag in (*FLAGS, *FOREIGN) if "*" not in flag.name)
 
@@ -87,7 +87,7 @@ def click_commands(name, command):
 
 
 async def routes_and_metrics():
-    from etcdpy.http.app import App
+    from etcdpy.server.http.app import App
     from tests.support.http_fakes import running_api
 
     with patch.object(App, "__init__", autospec=True, side_effect=App.__init__) as made:

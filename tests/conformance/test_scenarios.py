@@ -20,9 +20,9 @@ from .session import play
 
 FILES = sorted(FOLDER.glob("*.txt"))
 _PATIENT_MAIN = """
-from etcdpy import compiled
+from etcdpy.base import compiled
 compiled.prefer()
-from etcdpy.process import memory
+from etcdpy.server.process import memory
 memory.STALL_SECONDS = 600.0
 from etcdpy.__main__ import main
 raise SystemExit(main())

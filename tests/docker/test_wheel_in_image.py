@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.compile import only_build
-from etcdpy.compiled import CHECKOUT, is_fresh
-from etcdpy.wheel import pack
+from etcdpy.base.compiled import CHECKOUT, is_fresh
 from tests.docker.conftest import build
 from tests.docker.test_images import is_healthy, start, stop
 from tests.support.cluster import eventually
 from tests.support.docker import Daemon, why_impossible
 from tests.support.page import Page
+from tools.compile import only_build
+from tools.wheel import pack
 
 
 @pytest.mark.timeout(900)

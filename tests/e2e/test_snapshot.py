@@ -21,7 +21,7 @@ import pytest
 
 from etcdpy.cli.etcdctl.snapshot import FORMS
 from etcdpy.client import Client
-from etcdpy.offline.snapshot_file import Status
+from etcdpy.recovery.snapshot_file import Status
 from tests.support import forking
 from tests.support.cluster import STEADY, Cluster, catch_up, clean_environment, eventually
 from tests.support.forking import ETCDPYCTL

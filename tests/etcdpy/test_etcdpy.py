@@ -6,8 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from etcdpy.etcd_version import CLUSTER_VERSION, ETCD_VERSION
-from etcdpy.extras import install_command
+from etcdpy.base.extras import install_command
+from etcdpy.server.etcd_version import CLUSTER_VERSION, ETCD_VERSION
 
 
 def test_the_version_of_the_cluster_is_that_of_etcd_without_its_patch_level() -> None:

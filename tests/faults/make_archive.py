@@ -13,7 +13,7 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from etcdpy.moments import now
+from etcdpy.recovery.moments import now
 from tests.support.cluster import Cluster, eventually
 from tests.support.follow import Follow
 

@@ -80,7 +80,7 @@ def test_twenty_watches_share_one_backoff(any_client, three, monkeypatch):
         changes = [pool.submit(next, watch) for watch in watches]
         eventually(lambda: all(watch._watching.stream for watch in watches), "streams")
         for module in ("staggered", "aio"):
-            monkeypatch.setattr(f"etcdpy.names.{module}.look_up", attempt)
+            monkeypatch.setattr(f"etcdpy.base.names.{module}.look_up", attempt)
         relay.cut()
         eventually(lambda: attempts and attempts[-1] - attempts[0] > 1, "second of attempts")
         assert len(attempts) < 30

@@ -25,8 +25,8 @@ from cluster.storage.failures import DataCorrupt
 from cluster.storage.syncer import WorkerThread
 from cluster.storage.wal.segment import room_beyond
 from etcdpy import __version__
-from etcdpy.member.state_machine import StateMachine
-from etcdpy.v2.store.store import Store
+from etcdpy.server.member.state_machine import StateMachine
+from etcdpy.server.v2.store.store import Store
 from raft.messages import ConfState, Entry, EntryType, HardState
 from tests.faults.make_data_dir import segments, state
 from tests.support.cluster import Cluster, Member

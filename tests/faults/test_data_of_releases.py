@@ -10,8 +10,8 @@ import pytest
 
 from cluster.storage.disk import RealDisk
 from cluster.storage.snapshot_format import SnapshotReader
-from etcdpy.member.state_machine import StateMachine
-from etcdpy.v2.store.store import RESTORED_INDEX_STEP, Store
+from etcdpy.server.member.state_machine import StateMachine
+from etcdpy.server.v2.store.store import RESTORED_INDEX_STEP, Store
 from tests.faults.make_v3_data import V3, history, state
 from tests.faults.test_data_dirs import extract
 from tests.support.cluster import Cluster, Member, eventually

@@ -2,8 +2,8 @@
 
 import pytest
 
-from etcdpy.config.config import parse
-from etcdpy.member.discovery import DiscoveryFailed, discover
+from etcdpy.server.config.config import parse
+from etcdpy.server.member.discovery import DiscoveryFailed, discover
 from tests.support.certificates import Authority
 from tests.support.cluster import Cluster, eventually
 

@@ -15,7 +15,7 @@ from cluster.errors import Stopped
 from cluster.storage.failures import DataLost
 from cluster.tls.contexts import Tls
 from cluster.transport.dial import DialError
-from etcdpy.names import resolver
+from etcdpy.base.names import resolver
 from etcdpy.testing.certificates import issue_certificates
 from tests.support import documentation
 from tests.support.embedded import QUICK, Counter, Members
@@ -224,7 +224,7 @@ def test_a_directory_is_used_at_another_url_only_if_dns_confirms_that_it_is_the_
     shutil.rmtree(tmp_path / "a")
     asyncio.run(run_at("a.test"))
     del fake_dns.answers["a.test"]
-    monkeypatch.setattr("etcdpy.names.urls.PATIENCE_SECONDS", 0.5)
+    monkeypatch.setattr("etcdpy.base.names.urls.PATIENCE_SECONDS", 0.5)
     monkeypatch.setattr(resolver, "_NAMES", resolver._Names())  # as in a new process
     with pytest.raises(OSError, match=r"cannot tell whether .* the DNS look-up of a\.test failed"):
         asyncio.run(run_at("127.0.0.2"))

@@ -16,11 +16,11 @@ from typing import NamedTuple
 
 import pytest
 
-from etcdpy.moments import parse
-from etcdpy.offline.archive.folder import Survey, timelines
-from etcdpy.offline.archive.recovery import THE_END, Until, load_archive
-from etcdpy.offline.snapshot_file import InvalidSnapshot, no_progress
-from etcdpy.v2.store.store import RESTORED_INDEX_STEP
+from etcdpy.recovery.archive.folder import Survey, timelines
+from etcdpy.recovery.archive.recovery import THE_END, Until, load_archive
+from etcdpy.recovery.moments import parse
+from etcdpy.recovery.snapshot_file import InvalidSnapshot, no_progress
+from etcdpy.server.v2.store.store import RESTORED_INDEX_STEP
 from tests.faults.make_archive import record
 from tests.faults.test_data_dirs import extract
 from tests.support.cluster import Cluster

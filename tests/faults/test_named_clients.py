@@ -15,8 +15,8 @@ import pytest
 from aiohttp import web
 
 from etcdpy.client import EtcdError
-from etcdpy.moments import now
-from etcdpy.offline.archive.folder import Survey
+from etcdpy.recovery.archive.folder import Survey
+from etcdpy.recovery.moments import now
 from tests.support.cluster import eventually
 from tests.support.fake_docker import FakeDocker
 from tests.support.forking import ETCDPYCTL

@@ -10,9 +10,9 @@ from urllib.parse import urlsplit
 import psutil
 import pytest
 
-from etcdpy.process.garbage import MIN_GROWTH_BYTES, PATIENCE_SECONDS
-from etcdpy.protocol import methods
-from etcdpy.v3.grpc import codec
+from etcdpy.base.protocol import methods
+from etcdpy.server.process.garbage import MIN_GROWTH_BYTES, PATIENCE_SECONDS
+from etcdpy.server.v3.grpc import codec
 from tests.jepsen.at_rest import PINS_OF_A_HASH
 from tests.support.cluster import Cluster, eventually
 from tests.support.http2 import Client, message

@@ -20,14 +20,14 @@ from cluster.committed_log import KEPT_BYTES
 from cluster.state_machine import Position
 from cluster.storage.disk import RealDisk
 from cluster.storage.snapshot_format import SnapshotReader, encoded
-from etcdpy.member.state_machine import StateMachine
-from etcdpy.moments import SECOND, now, parse, show
-from etcdpy.offline.archive.folder import Survey
-from etcdpy.offline.archive.recovery import Until, play
-from etcdpy.offline.archive.segments import records
-from etcdpy.offline.snapshot_file import no_progress
-from etcdpy.v2.store.store import Store
-from etcdpy.v3.commands import Put
+from etcdpy.recovery.archive.folder import Survey
+from etcdpy.recovery.archive.recovery import Until, play
+from etcdpy.recovery.archive.segments import records
+from etcdpy.recovery.moments import SECOND, now, parse, show
+from etcdpy.recovery.snapshot_file import no_progress
+from etcdpy.server.member.state_machine import StateMachine
+from etcdpy.server.v2.store.store import Store
+from etcdpy.server.v3.commands import Put
 from tests.e2e.test_snapshot import ctl, restore
 from tests.faults.test_rebuild import rebuild
 from tests.faults.test_rolling_upgrade import ROOT, previous, use  # noqa: F401  # a fixture
@@ -146,7 +146,7 @@ def test_times_are_those_of_the_wall_clock_also_after_downtime(cluster, follow, 
 
 PATIENT_MEMBER = """
 import runpy
-from etcdpy.member import log_feed, stop_deadline
+from etcdpy.server.member import log_feed, stop_deadline
 log_feed.DRAIN_SECONDS = stop_deadline.STOP_SECONDS = 60
 runpy.run_module("etcdpy", run_name="__main__")
 """

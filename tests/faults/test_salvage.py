@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from cluster.bootstrap import InitialCluster
-from etcdpy.offline.restore import restore as restore_member
+from cluster.start.bootstrap import InitialCluster
+from etcdpy.recovery.restore import restore as restore_member
 from tests.e2e.test_snapshot import ctl, restore
 from tests.faults.make_v3_data import state
 from tests.faults.test_data_dirs import extract

@@ -189,7 +189,7 @@ def test_a_leader_with_room_leaves_the_last_space_of_a_full_majority_to_deletion
 
 def test_root_in_a_user_namespace_does_not_count_on_the_reserve_of_the_hosts_root():
     rootless = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", "unshare", "--map-root-user"]
-    if subprocess.run([*rootless, sys.executable, "-c", "import etcdpy.member"], capture_output=True).returncode:
+    if subprocess.run([*rootless, sys.executable, "-c", "import etcdpy.server.member"], capture_output=True).returncode:
         pytest.skip("an ordinary user can't run this checkout in a user namespace")
     with on_volumes(256) as (cluster, (disk,)):
         (member,) = cluster.members

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from etcdpy.client import v3
-from etcdpy.member.stop_deadline import STOP_SECONDS
+from etcdpy.server.member.stop_deadline import STOP_SECONDS
 from tests.jepsen.delays import DOCKERS_SECONDS, stalled_upload
 from tests.support import hanging_disk
 from tests.support.cluster import Cluster, eventually
@@ -19,9 +19,9 @@ from tests.support.v3 import call
 OF_STREAM, OF_GATEWAY, OF_PYTHON, ABANDONED = 1, 2, 3, 4
 WITH_DEADLINE = """
 import runpy
-from etcdpy.http import incoming
-from etcdpy.member import stop_deadline
-from etcdpy.process import forced_exit
+from etcdpy.server.http import incoming
+from etcdpy.server.member import stop_deadline
+from etcdpy.server.process import forced_exit
 forced_exit.WARNING_SECONDS = 3
 stop_deadline.STOP_SECONDS = incoming.BODY_GRACE_SECONDS = {}
 runpy.run_module("etcdpy", run_name="__main__")

@@ -5,13 +5,13 @@ import tempfile
 from functools import partial
 from pathlib import Path
 
-from etcdpy.bbolt import writer
-from etcdpy.bbolt.reader import Database
-from etcdpy.etcd_snapshot import buckets
-from etcdpy.member.state_machine import StateMachine
-from etcdpy.offline.snapshot_file import InvalidSnapshot, dump_for_new_cluster, load_for_new_cluster, read_status
-from etcdpy.v2.store.store import Store
-from etcdpy.v3 import commands as v3
+from etcdpy.recovery.snapshot_file import InvalidSnapshot, dump_for_new_cluster, load_for_new_cluster, read_status
+from etcdpy.server.etcd_files.bbolt import writer
+from etcdpy.server.etcd_files.bbolt.reader import Database
+from etcdpy.server.etcd_files.snapshot import buckets
+from etcdpy.server.member.state_machine import StateMachine
+from etcdpy.server.v2.store.store import Store
+from etcdpy.server.v3 import commands as v3
 from tests.support.etcd_format import encoded
 
 PAGE_SIZE = 512

@@ -6,22 +6,22 @@ import logging.handlers
 import random
 import struct
 
-from etcdpy.grpc import exchange
-from etcdpy.grpc.connection import Connection, Port, Shared
-from etcdpy.http.app import App, Route
-from etcdpy.http.responses import Response
-from etcdpy.protocol import methods
-from etcdpy.protocol.framing import MessageReader
-from etcdpy.protocol.status import StatusError
-from etcdpy.v3.commands import Op
-from etcdpy.v3.errors import RequestError
-from etcdpy.v3.grpc import codec
-from etcdpy.v3.grpc.kv_requests import KvReader
-from etcdpy.v3.grpc.small_messages import layout_of
-from etcdpy.v3.grpc.wire import Unusual
-from etcdpy.v3.rpc.kv import is_read
-from etcdpy.v3.rpc.kv_requests import command_of
-from tests.etcdpy.grpc.toy_server import LIMITS, Toy
+from etcdpy.base.protocol import methods
+from etcdpy.base.protocol.framing import MessageReader
+from etcdpy.base.protocol.status import StatusError
+from etcdpy.server.grpc import exchange
+from etcdpy.server.grpc.connection import Connection, Port, Shared
+from etcdpy.server.http.app import App, Route
+from etcdpy.server.http.responses import Response
+from etcdpy.server.v3.commands import Op
+from etcdpy.server.v3.errors import RequestError
+from etcdpy.server.v3.grpc import codec
+from etcdpy.server.v3.grpc.kv_requests import KvReader
+from etcdpy.server.v3.grpc.small_messages import layout_of
+from etcdpy.server.v3.grpc.wire import Unusual
+from etcdpy.server.v3.rpc.kv import is_read
+from etcdpy.server.v3.rpc.kv_requests import command_of
+from tests.etcdpy.server.grpc.toy_server import LIMITS, Toy
 from tests.support import http2 as wire
 from tests.support.random_messages import random_fields
 

@@ -23,24 +23,24 @@ from cluster.storage.wal.record import BadRecord, Mark, decode_head, decode_save
 from cluster.storage.wal.repair import Metadata, read_log
 from cluster.storage.wal.wal import WAL
 from cluster.transport.frame import FrameError, FrameReader, decode_message, encode_frame
-from etcdpy.golang import json_values
-from etcdpy.golang.json_values import JsonError
-from etcdpy.golang.path import BadTarget, clean_path, parse_target
-from etcdpy.golang.url import UrlError
-from etcdpy.http.head import MAX_HEADER_BYTES
-from etcdpy.http.parser import WholeRequests
-from etcdpy.http.request import BadRequest
-from etcdpy.login.credentials import parse_basic
-from etcdpy.login.passwords import BadPassword, check_length
-from etcdpy.member.commands import named
-from etcdpy.v2.api.auth_json import read_role, read_user
-from etcdpy.v2.api.members import parse_peer_urls
-from etcdpy.v2.api.parse import KEYS_PREFIX, parse_keys
-from etcdpy.v2.commands import Sync
-from etcdpy.v2.errors import EtcdError
-from etcdpy.v2.state_machine import EtcdStateMachine
-from etcdpy.v2.store import snapshot
-from etcdpy.v2.store.store import Store
+from etcdpy.base.golang import json_values
+from etcdpy.base.golang.json_values import JsonError
+from etcdpy.base.golang.path import BadTarget, clean_path, parse_target
+from etcdpy.base.golang.url import UrlError
+from etcdpy.server.http.head import MAX_HEADER_BYTES
+from etcdpy.server.http.parser import WholeRequests
+from etcdpy.server.http.request import BadRequest
+from etcdpy.server.login.credentials import parse_basic
+from etcdpy.server.login.passwords import BadPassword, check_length
+from etcdpy.server.member.commands import named
+from etcdpy.server.v2.api.auth_json import read_role, read_user
+from etcdpy.server.v2.api.members import parse_peer_urls
+from etcdpy.server.v2.api.parse import KEYS_PREFIX, parse_keys
+from etcdpy.server.v2.commands import Sync
+from etcdpy.server.v2.errors import EtcdError
+from etcdpy.server.v2.state_machine import EtcdStateMachine
+from etcdpy.server.v2.store import snapshot
+from etcdpy.server.v2.store.store import Store
 from raft.messages import ConfState, Entry, EntryType, HardState, Message, MessageType, Snapshot
 from tests.cluster.storage.wal.wal_harness import save
 from tests.fuzz import etcd_snapshots, grpc_targets, http1_connection

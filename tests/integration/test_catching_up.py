@@ -14,7 +14,7 @@ from cluster.applier import Applier
 from cluster.storage.disk import RealDisk
 from cluster.storage.durable import DurableStorage, StorageConfig
 from cluster.storage.snapshot_files import Snapshotter
-from etcdpy.golang.url import Url
+from etcdpy.base.golang.url import Url
 from raft.messages import Snapshot
 from tests.support.in_process import Cluster, MemberProcess, run
 from tests.support.waiting import until
@@ -25,7 +25,7 @@ RECEIVED = "snapshot received"
 @pytest.fixture
 def _short_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     """Members keep only ten entries from before a snapshot."""
-    monkeypatch.setattr("etcdpy.member.server.StorageConfig", partial(StorageConfig, catch_up_entries=10))
+    monkeypatch.setattr("etcdpy.server.member.server.StorageConfig", partial(StorageConfig, catch_up_entries=10))
 
 
 async def write_at_once(member: MemberProcess, count: int, below: str) -> None:
@@ -226,7 +226,7 @@ def test_a_restart_publishes_the_name_and_urls_that_it_is_given(tmp_path: Path) 
 def test_a_long_log_leads_to_one_snapshot_even_if_no_write_follows(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("cluster.disk_plan.MAX_LOG_BYTES", 10_000)
+    monkeypatch.setattr("cluster.disk.disk_plan.MAX_LOG_BYTES", 10_000)
     begun, ended = 0, 0
     header, create_snapshot = Applier.header, DurableStorage.adopt
 

@@ -7,11 +7,11 @@ import time
 
 import pytest
 
-from etcdpy.member.expiry_log import MAX_LINES, ExpiryLog
-from etcdpy.process.limited_warnings import REPEAT_SECONDS
-from etcdpy.process.logs import JsonFormatter, TextFormatter
-from etcdpy.v3.commands import LeaseExpire, LeaseGrant, LeaseRenew, LeaseRevoke, LeaseTime, Put
-from etcdpy.v3.state_machine import COUNTS_TIME_SINCE, VersionedStateMachine
+from etcdpy.server.member.expiry_log import MAX_LINES, ExpiryLog
+from etcdpy.server.process.limited_warnings import REPEAT_SECONDS
+from etcdpy.server.process.logs import JsonFormatter, TextFormatter
+from etcdpy.server.v3.commands import LeaseExpire, LeaseGrant, LeaseRenew, LeaseRevoke, LeaseTime, Put
+from etcdpy.server.v3.state_machine import COUNTS_TIME_SINCE, VersionedStateMachine
 from tests.support import in_process
 from tests.support.waiting import until
 
@@ -165,5 +165,5 @@ def test_a_leader_logs_before_it_is_ready_and_repeats_nothing_from_its_wal(tmp_p
         assert member.server._state_machine.v3.store.counters.leases_expired == MAX_LINES + 3, "no replay"
         assert len(logged()) == MAX_LINES + 1
 
-    monkeypatch.setattr("etcdpy.member.server.notify_when_ready", never)
+    monkeypatch.setattr("etcdpy.server.member.server.notify_when_ready", never)
     in_process.run(tmp_path, scenario, size=1)

@@ -6,7 +6,7 @@ from dataclasses import replace
 import grpc
 import pytest
 
-from etcdpy.golang.url import Url
+from etcdpy.base.golang.url import Url
 from tests.support import in_process
 from tests.support.certificates import Authority
 from tests.support.grpc_client import GrpcClient, GrpcError

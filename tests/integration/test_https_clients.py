@@ -17,10 +17,10 @@ import etcd
 import pytest
 
 from cluster.tls.contexts import HANDSHAKE_SECONDS
-from etcdpy.golang.url import Url
-from etcdpy.pki.certificates import Period, self_signed
-from etcdpy.pki.files import PairFiles, read_certificate, write_pair
-from etcdpy.process import handshake, silent
+from etcdpy.base.golang.url import Url
+from etcdpy.base.pki.certificates import Period, self_signed
+from etcdpy.base.pki.files import PairFiles, read_certificate, write_pair
+from etcdpy.server.process import handshake, silent
 from tests.support.certificates import CLIENT, SERVER, Authority
 from tests.support.https_cluster import answers, change, run_prepared, server_settings, with_https_url
 from tests.support.in_process import Cluster, MemberProcess

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from cluster.joining import NoPeerAnswers
+from cluster.start.joining import NoPeerAnswers
 from cluster.transport.frame import encode_frame
 from cluster.transport.handshake import STREAM_PATH, UPGRADE, Identity, request_headers
 from cluster.transport.introduction import as_header
-from etcdpy.golang.url import Url
+from etcdpy.base.golang.url import Url
 from raft.messages import Message, MessageType
 from tests.support.certificates import CLIENT, SERVER, Authority
 from tests.support.https_cluster import answers, change, peer_settings, run_prepared, secured
@@ -122,7 +122,7 @@ def test_a_member_joins_over_mutual_tls(tmp_path: Path) -> None:
 def test_a_member_does_not_join_a_cluster_with_an_unknown_authority(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("cluster.joining.TIMEOUT_SECONDS", 0.5)
+    monkeypatch.setattr("cluster.start.joining.TIMEOUT_SECONDS", 0.5)
     ours, theirs = Authority(tmp_path), Authority(tmp_path / "other")
 
     async def scenario(cluster: Cluster) -> None:

@@ -178,7 +178,7 @@ def test_a_client_that_never_reads_its_quorum_reads_is_disconnected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Quorum reads are answered later than others, when a majority has confirmed the leader."""
-    monkeypatch.setattr("etcdpy.process.memory.STALL_SECONDS", 0.5)
+    monkeypatch.setattr("etcdpy.server.process.memory.STALL_SECONDS", 0.5)
 
     async def never_read(member: MemberProcess) -> None:
         with socket.create_connection(("127.0.0.1", member.config.listen_client_urls[0].port)) as client:

@@ -68,7 +68,7 @@ def test_acknowledged_writes_of_a_stopping_leader_are_not_lost(tmp_path: Path) -
 
 
 def test_without_a_majority_only_normal_reads_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcdpy.member.server.REQUEST_GRACE_SECONDS", 1.0)
+    monkeypatch.setattr("etcdpy.server.member.server.REQUEST_GRACE_SECONDS", 1.0)
 
     async def scenario(cluster: Cluster) -> None:
         written = await cluster.leader.put("/a", value="1")
@@ -231,7 +231,7 @@ def test_a_member_stops_if_its_ticks_fail(tmp_path: Path) -> None:
 def test_a_member_with_a_full_disk_can_be_stopped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """It doesn't need to wait for free space, because unsaved writes were not acknowledged."""
     monkeypatch.setattr("cluster.replica.LAST_SAVE_SECONDS", 0.2)
-    monkeypatch.setattr("etcdpy.member.stop_deadline.STOP_SECONDS", 4.2)
+    monkeypatch.setattr("etcdpy.server.member.stop_deadline.STOP_SECONDS", 4.2)
 
     def no_room(*_: object, **__: object) -> None:
         raise DiskFull("somewhere")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import aiohttp
 
-from etcdpy.golang.url import Url
+from etcdpy.base.golang.url import Url
 from tests.support.cluster import Answer
 from tests.support.in_process import Cluster, MemberProcess, run
 from tests.support.ports import free_ports

@@ -21,11 +21,11 @@ import uvloop
 
 from cluster.tls.contexts import Tls
 from cluster.transport import handshake
-from etcdpy.http.app import App
-from etcdpy.process.record import REFUSALS
-from etcdpy.protocol import methods as rpc
-from etcdpy.protocol.methods import METHODS, Who
-from etcdpy.v3.grpc import codec
+from etcdpy.base.protocol import methods as rpc
+from etcdpy.base.protocol.methods import METHODS, Who
+from etcdpy.server.http.app import App
+from etcdpy.server.process.record import REFUSALS
+from etcdpy.server.v3.grpc import codec
 from tests.support import https_cluster
 from tests.support.certificates import Authority
 from tests.support.in_process import Cluster
@@ -123,12 +123,12 @@ async def _end_the_rest():
 @pytest.fixture(scope="module")
 def members(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch, no_collector():
-        patch.setattr("etcdpy.member.server.REQUEST_GRACE_SECONDS", 2.5)
+        patch.setattr("etcdpy.server.member.server.REQUEST_GRACE_SECONDS", 2.5)
         members = Members(tmp_path_factory.mktemp("members"))
-        patch.setattr("etcdpy.member.server.GarbageCollection", lambda *_: Mock(check=bool))
+        patch.setattr("etcdpy.server.member.server.GarbageCollection", lambda *_: Mock(check=bool))
         # On a busy machine, some probe would always be under way. The web UI asks the peers in the same way.
-        patch.setattr("etcdpy.monitoring.probing.PeerProbes.watch", lambda *_: asyncio.sleep(0))
-        patch.setattr("etcdpy.member.ports.App", members.app)
+        patch.setattr("etcdpy.server.monitoring.probing.PeerProbes.watch", lambda *_: asyncio.sleep(0))
+        patch.setattr("etcdpy.server.member.ports.App", members.app)
         for package in (
             "aiohttp",
             "cluster",
@@ -439,7 +439,7 @@ def short_timeouts(monkeypatch):
         "http.linger.IDLE_SECONDS",
         "http.incoming.BODY_GRACE_SECONDS",
     ):
-        monkeypatch.setattr(f"etcdpy.{name}", SHORT_SECONDS)
+        monkeypatch.setattr(f"etcdpy.server.{name}", SHORT_SECONDS)
 
 
 def every_port(members):
@@ -675,7 +675,7 @@ class TestWithLargeValues:
 
     @on({"http1": Http1, "http2": Http2}, tls=[True])
     def test_clients_that_stop_reading(self, members, client, monkeypatch):
-        monkeypatch.setattr("etcdpy.process.memory.STALL_SECONDS", 0.002)
+        monkeypatch.setattr("etcdpy.server.process.memory.STALL_SECONDS", 0.002)
         stalled = REFUSALS["stalled"]
         with members.nothing_left():
             links = begin_large_responses(client)

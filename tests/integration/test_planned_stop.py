@@ -7,9 +7,9 @@ import socket
 
 import pytest
 
-from etcdpy.member import client_stop, stop_deadline
-from etcdpy.protocol.methods import LEASE_KEEP_ALIVE, RANGE_STREAM, WATCH
-from etcdpy.v3.grpc import codec
+from etcdpy.base.protocol.methods import LEASE_KEEP_ALIVE, RANGE_STREAM, WATCH
+from etcdpy.server.member import client_stop, stop_deadline
+from etcdpy.server.v3.grpc import codec
 from tests.support import in_process
 from tests.support.http2 import message
 from tests.support.http_fakes import parse_answer, request_bytes
@@ -138,7 +138,7 @@ async def narrow_link(stop):
     assert await link.status(link.v3("kv/range", {"key": "a"})) == 200
     for share in new_work().share.records.open:
         share.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 8192)
-    stop.patch("etcdpy.grpc.connection.NOTICE_SECONDS", 0.01)
+    stop.patch("etcdpy.server.grpc.connection.NOTICE_SECONDS", 0.01)
     return link
 
 
@@ -163,7 +163,7 @@ async def unread_response(stop):
 
 async def check_delivery(stop, link, response):
     stop.patch(client_stop, "PAUSE_SECONDS", 600)
-    stop.patch("etcdpy.grpc.connection.LINGER_SECONDS", 0.01)
+    stop.patch("etcdpy.server.grpc.connection.LINGER_SECONDS", 0.01)
     await stop.begin()
     await asyncio.sleep(0.1)  # a stop that doesn't wait for the client ends the node meanwhile
     assert not stop.node.stopping
@@ -203,7 +203,7 @@ async def test_the_stop_gives_up_on_a_client_that_reads_no_more(stop):
 async def test_an_unread_snapshot_does_not_delay_the_stop(stop):
     """It is a stream that is no watch."""
     stop.patch(client_stop, "PAUSE_SECONDS", 600)
-    stop.patch("etcdpy.member.ports.CLOSE_SECONDS", 0.01)
+    stop.patch("etcdpy.server.member.ports.CLOSE_SECONDS", 0.01)
     link = await narrow_link(stop)
     await put_large_value(stop, 1_000_000)
     link.transport.pause_reading()
@@ -220,7 +220,7 @@ async def test_an_unread_snapshot_does_not_delay_the_stop(stop):
 async def test_unread_events_do_not_delay_the_stop(stop):
     """A watcher gets them from another member."""
     stop.patch(client_stop, "PAUSE_SECONDS", 600)
-    stop.patch("etcdpy.member.ports.CLOSE_SECONDS", 0.01)
+    stop.patch("etcdpy.server.member.ports.CLOSE_SECONDS", 0.01)
     link = await narrow_link(stop)
     response = link.v3("watch", {"create_request": {"key": "a"}})
     await until(lambda: response.body, "the beginning of the watch")
@@ -422,7 +422,7 @@ async def test_a_follower_of_the_log_keeps_its_connection(stop):
 @pytest.mark.plain
 @on(*HTTP1)
 async def test_a_websocket_ends_when_its_client_answers_the_close(stop):
-    stop.patch("etcdpy.http.websocket.CLOSE_SECONDS", 600)
+    stop.patch("etcdpy.server.http.websocket.CLOSE_SECONDS", 600)
     upgrade = "Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"
     upgrade += f"Sec-WebSocket-Key: {'A' * 22}==\r\n"
     reader, writer = await stop.send(request_bytes("GET", "/v3/watch", headers=upgrade, closes=False))
@@ -441,7 +441,7 @@ async def test_watches_do_not_delay_the_stop(stop):
     for query in ("wait=true", "wait=true&stream=true"):
         reader, _ = await stop.send(request_bytes("GET", f"/v2/keys/a?{query}", closes=False))
         await reader.readuntil(b"\r\n\r\n")
-    stop.patch("etcdpy.member.ports.CLOSE_SECONDS", 0.01)
+    stop.patch("etcdpy.server.member.ports.CLOSE_SECONDS", 0.01)
     await stop.begin()
 
 

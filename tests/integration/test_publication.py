@@ -7,7 +7,7 @@ import uuid
 import pytest
 
 from cluster.node import ClusterNode
-from etcdpy.monitoring import health_socket
+from etcdpy.server.monitoring import health_socket
 from tests.support import in_process
 from tests.support.waiting import until
 
@@ -24,7 +24,7 @@ def held(monkeypatch):
 
     monkeypatch.setattr(ClusterNode, "publish", lambda *arguments: held.append(lambda: publish(*arguments)))
     monkeypatch.setattr(in_process.Cluster, "settle", elect)
-    monkeypatch.setattr("etcdpy.monitoring.health.HEALTH_SECONDS", 3600)
+    monkeypatch.setattr("etcdpy.server.monitoring.health.HEALTH_SECONDS", 3600)
     monkeypatch.setattr(health_socket, "MAJORITY_SECONDS", 3600)
     return held
 
@@ -51,7 +51,7 @@ def test_a_healthy_member_has_its_client_urls_in_the_member_list(tmp_path, held,
         assert await check
         assert member.server.node.membership.members[0].client_urls == (member.url,)
 
-    monkeypatch.setattr("etcdpy.member.publication.WAIT_SECONDS", 3600)
+    monkeypatch.setattr("etcdpy.server.member.publication.WAIT_SECONDS", 3600)
     if probe == "HEALTHCHECK":
         monkeypatch.setenv(health_socket.VARIABLE, uuid.uuid4().hex)
     in_process.run(tmp_path, scenario, size=1)
@@ -65,5 +65,5 @@ def test_a_member_that_cannot_publish_becomes_ready_anyway(tmp_path, held, monke
         assert await is_healthy(member, "/readyz")
         assert member.server.node.membership.members[0].client_urls == ()
 
-    monkeypatch.setattr("etcdpy.member.publication.WAIT_SECONDS", 0.05)
+    monkeypatch.setattr("etcdpy.server.member.publication.WAIT_SECONDS", 0.05)
     in_process.run(tmp_path, scenario, size=1)

@@ -5,8 +5,8 @@ import dataclasses
 
 import pytest
 
-from etcdpy.config.config import parse
-from etcdpy.config.flags import ConfigError
+from etcdpy.server.config.config import parse
+from etcdpy.server.config.flags import ConfigError
 from tests.support import in_process
 from tests.support.grpc_client import GrpcClient, GrpcError
 from tests.support.ports import free_port

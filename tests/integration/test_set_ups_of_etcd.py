@@ -3,7 +3,7 @@
 import aiohttp
 import pytest
 
-from etcdpy.golang.url import Url
+from etcdpy.base.golang.url import Url
 from tests.support.certificates import CLIENT, SERVER, Authority
 from tests.support.https_cluster import change, run_prepared, secured
 

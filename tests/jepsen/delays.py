@@ -26,7 +26,7 @@ import pytest
 
 from bench.noise.draws import Draw
 from etcdpy.client import v3
-from etcdpy.moments import SECOND, now
+from etcdpy.recovery.moments import SECOND, now
 from etcdpy.testing.process import Process
 from tests.jepsen.checks.noise import promise_kept
 from tests.jepsen.noise import on_new_cluster

@@ -6,11 +6,11 @@ import asyncio
 import os
 from typing import Any, Final
 
-from etcdpy.process.memory import Reservation
-from etcdpy.process.scheduler import Share
-from etcdpy.v2.store.store import Store as V2Store
-from etcdpy.v3.store.store import Store
-from etcdpy.v3.store.watches import Watches
+from etcdpy.server.process.memory import Reservation
+from etcdpy.server.process.scheduler import Share
+from etcdpy.server.v2.store.store import Store as V2Store
+from etcdpy.server.v3.store.store import Store
+from etcdpy.server.v3.store.watches import Watches
 from tests.sim.mutants import Mutant, Put
 
 

@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from etcdpy.client.errors import EtcdError
-from etcdpy.offline.archive.folder import Survey
-from etcdpy.offline.archive.recovery import Until, load_archive
-from etcdpy.offline.snapshot_file import no_progress
+from etcdpy.recovery.archive.folder import Survey
+from etcdpy.recovery.archive.recovery import Until, load_archive
+from etcdpy.recovery.snapshot_file import no_progress
 from etcdpy.testing import Cluster
 from tests.jepsen.verdict import Verdict, violated
 from tests.support.follow import Follow

@@ -11,8 +11,8 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing
 from typing import Any, Final
 
-from etcdpy.protocol.methods import METHODS
-from etcdpy.v3.grpc import codec
+from etcdpy.base.protocol.methods import METHODS
+from etcdpy.server.v3.grpc import codec
 from tests.jepsen.connection import CONNECT_SECONDS, NO_CONNECTION, SERVER_ERROR, Broken, Connection, Refused, Unknown
 from tests.support.grpc_client import grpc
 from tests.support.v3_json import decoded, encoded

@@ -37,7 +37,7 @@ def test_make_run_starts_a_cluster_that_makes_snapshots_and_stops_at_ctrl_c(mac)
     ports = {port: str(free_port()) for port in set(re.findall(r"(?<=127\.0\.0\.1:)\d+", procfile))}
     (folder / "Procfile").write_text(re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda found: ports[found[0]], procfile))
     (folder / "setup.py").write_text(SETUP)
-    for name in ("Makefile", "raft", "cluster", "etcdpy", "examples"):
+    for name in ("Makefile", "raft", "cluster", "etcdpy", "tools", "examples"):
         (folder / name).symlink_to(CHECKOUT / name)
     (folder / ".venv").symlink_to(Path(sys.executable).parents[1])
     (folder / "bin").mkdir()

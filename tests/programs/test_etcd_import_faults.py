@@ -15,12 +15,12 @@ from cluster.storage.disk import RealDisk
 from cluster.storage.durable import open_storage
 from cluster.storage.failures import DiskFull, StorageFailed
 from cluster.storage.syncer import InlineSyncer
-from etcdpy.config.config import Config, parse
-from etcdpy.etcd_directory.files import CannotImport, Layout
-from etcdpy.etcd_directory.wal import _frames
-from etcdpy.member.etcd_import import open_data_dir
-from etcdpy.member.state_machine import StateMachine
-from etcdpy.v2.store.store import Store
+from etcdpy.server.config.config import Config, parse
+from etcdpy.server.etcd_files.directory.files import CannotImport, Layout
+from etcdpy.server.etcd_files.directory.wal import _frames
+from etcdpy.server.member.etcd_import import open_data_dir
+from etcdpy.server.member.state_machine import StateMachine
+from etcdpy.server.v2.store.store import Store
 from tests.support.etcd_data import Api, etcd, tree
 
 KEYS = 25

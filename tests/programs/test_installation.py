@@ -16,10 +16,10 @@ from pathlib import Path
 
 import pytest
 
+from etcdpy.base.compiled import SUFFIX, is_fresh
 from etcdpy.cli.main import command_names
-from etcdpy.compiled import SUFFIX, is_fresh
-from etcdpy.wheel import pack
 from tests.support.ports import first_of_free_ports
+from tools.wheel import pack
 
 ROOT = Path(__file__).parents[2]
 ENVIRONMENT = {name: text for name, text in os.environ.items() if not name.startswith(("ETCD", "PYTHON", "PYTEST"))}
@@ -166,10 +166,10 @@ def test_the_compiled_wheel_is_the_plain_one_with_compiled_modules_and_a_manylin
 
 
 CLIENT = """
-import importlib, pkgutil, etcdpy.client, etcdpy.golang.json_string
+import importlib, pkgutil, etcdpy.client, etcdpy.base.golang.json_string
 for module in pkgutil.walk_packages(etcdpy.client.__path__, "etcdpy.client."):
     importlib.import_module(module.name)
-print(etcdpy.golang.json_string.__file__)
+print(etcdpy.base.golang.json_string.__file__)
 """
 
 USES_THE_PLUGIN = """

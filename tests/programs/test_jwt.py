@@ -4,7 +4,7 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from etcdpy.config.token_options import SIGN_METHODS
+from etcdpy.server.config.token_options import SIGN_METHODS
 from etcdpy.testing.cluster import PROGRAM
 from tests.support.cluster import Cluster
 from tests.support.grpc_client import GrpcClient, GrpcError

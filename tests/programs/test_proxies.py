@@ -8,7 +8,7 @@ import subprocess
 import aiohttp
 import pytest
 
-from etcdpy.process.memory import CONNECTION_BYTES
+from etcdpy.server.process.memory import CONNECTION_BYTES
 from tests.support.cluster import HOST, Cluster, eventually, reserved_ports
 from tests.support.http2 import Client, message
 from tests.support.programs import program

@@ -2,8 +2,8 @@
 
 import pytest
 
-from etcdpy import training
 from etcdpy.testing import Cluster
+from tools import training
 
 
 @pytest.mark.parametrize("tls", [False, True])

@@ -14,8 +14,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpy.login.verifier import LOG_PAUSE_SECONDS
-from etcdpy.login.waiting_line import MAX_WAITING_SECONDS
+from etcdpy.server.login.verifier import LOG_PAUSE_SECONDS
+from etcdpy.server.login.waiting_line import MAX_WAITING_SECONDS
 from tests.security.member_process import (
     Member,
     authorization,
@@ -56,7 +56,7 @@ def cpu_seconds(member: Member, user: str) -> float:
 
 
 def test_s15_an_unknown_user_costs_a_hash_like_a_wrong_password(secured: Member) -> None:
-    """That both hashes have the same work factor is tested in `tests/etcdpy/login/test_passwords.py`."""
+    """That both hashes have the same work factor is tested in `tests/etcdpy/server/login/test_passwords.py`."""
     for user in ("alice:wrong", "nobody:wrong"):
         assert cpu_seconds(secured, user) > 0.005, "bcrypt of cost 8 takes 15 ms and more"
 

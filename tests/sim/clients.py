@@ -8,10 +8,10 @@ from random import Random
 from typing import TYPE_CHECKING, Any
 
 from cluster.errors import NoSpace, NotCapable, TooManyRequests
-from etcdpy.v2.commands import CompareAndDelete, CompareAndSwap, Create, Delete, Get, KeyCommand, Set, Update
-from etcdpy.v2.errors import COMPARE_FAILED, EtcdError
-from etcdpy.v2.service import Service
-from etcdpy.v2.store.event import Event
+from etcdpy.server.v2.commands import CompareAndDelete, CompareAndSwap, Create, Delete, Get, KeyCommand, Set, Update
+from etcdpy.server.v2.errors import COMPARE_FAILED, EtcdError
+from etcdpy.server.v2.service import Service
+from etcdpy.server.v2.store.event import Event
 
 from .member import SimMember
 from .releases import NEW, NEW_COMMANDS, OLD

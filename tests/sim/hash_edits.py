@@ -15,14 +15,14 @@ HASH_EDITS = [
     Edit(
         "old_members_are_asked_for_hashes",
         "members are compared during a rolling upgrade",
-        "etcdpy.member.corruption_check:can_compare",
+        "etcdpy.server.member.corruption_check:can_compare",
         "Version.parse(node.cluster_version) >= COMPARES_SINCE and ",
         "",
     ),
     Edit(
         "v3_hashes_include_compacted_versions",
         "the hash depends on how much memory compaction has freed",
-        "etcdpy.member.data_hash:DataHash.__init__",
+        "etcdpy.server.member.data_hash:DataHash.__init__",
         "max(keys.compacted, 1)",
         "keys.history.first",
         seeds=100,
@@ -30,7 +30,7 @@ HASH_EDITS = [
     Edit(
         "v3_hashes_include_counters",
         "the hash includes a number that a restart from a snapshot resets",
-        "etcdpy.member.data_hash:DataHash.__init__",
+        "etcdpy.server.member.data_hash:DataHash.__init__",
         "auth.revision]",
         "auth.revision, v3.store.counters.puts]",
         seeds=100,

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from etcdpy.v2.errors import KEY_NOT_FOUND
+from etcdpy.server.v2.errors import KEY_NOT_FOUND
 
 from .clients import OK, Operation
 from .invariants import Checkpoints

@@ -16,13 +16,13 @@ from types import coroutine
 from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
-from cluster import forked
-from cluster.bootstrap import InitialCluster, create_first_member, create_joining_member
 from cluster.members.membership import Member, Membership
 from cluster.node import ClusterNode
+from cluster.process import forked
+from cluster.process.runtime import Runtime
 from cluster.proposals import Proposals
 from cluster.replica import Replica
-from cluster.runtime import Runtime
+from cluster.start.bootstrap import InitialCluster, create_first_member, create_joining_member
 from cluster.storage.directory_file import Directory, directory_path, write_directory
 from cluster.storage.durable import OpenedStorage, StorageConfig, open_storage
 from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
@@ -30,13 +30,13 @@ from cluster.storage.snapshot_format import CorruptSnapshot
 from cluster.storage.syncer import InlineSyncer
 from cluster.transport.introduction import DataCheck
 from cluster.transport.transport import TransportListener
-from etcdpy.member.ticks import add_corruption_checks, add_regular_work
-from etcdpy.snapshot_rows import SnapshotFormatError
-from etcdpy.v2.service import Service
-from etcdpy.v2.state_machine import EtcdStateMachine
-from etcdpy.v2.store.store import Store
-from etcdpy.v3.renewals import Renewals
-from etcdpy.v3.state_machine import VersionedStateMachine
+from etcdpy.server.member.ticks import add_corruption_checks, add_regular_work
+from etcdpy.server.snapshot_rows import SnapshotFormatError
+from etcdpy.server.v2.service import Service
+from etcdpy.server.v2.state_machine import EtcdStateMachine
+from etcdpy.server.v2.store.store import Store
+from etcdpy.server.v3.renewals import Renewals
+from etcdpy.server.v3.state_machine import VersionedStateMachine
 from raft.errors import Compacted
 from raft.messages import Entry, Message, Role
 from tests.support.disk import PowerCut, SimDisk
@@ -69,7 +69,7 @@ RUNNING, DOWN, REMOVED, LOST = "running", "down", "removed", "lost"
 
 @dataclass(frozen=True)
 class _Directory:
-    """The part of a `DataDir` that `cluster.bootstrap` uses."""
+    """The part of a `DataDir` that `cluster.start.bootstrap` uses."""
 
     wal_dir: str = WAL_DIR
     snap_dir: str = SNAP_DIR

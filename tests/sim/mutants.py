@@ -16,8 +16,8 @@ from cluster.errors import TooManyRequests
 from cluster.storage import snapshot_format
 from cluster.storage.failures import DiskFull
 from cluster.storage.wal import repair, segment, wal
-from etcdpy.v2 import state_machine
-from etcdpy.v2.store import event_history, snapshot, ttl_heap, watcher_hub
+from etcdpy.server.v2 import state_machine
+from etcdpy.server.v2.store import event_history, snapshot, ttl_heap, watcher_hub
 from raft import candidate, follower, leader, log, progress, quorum, raft, read_only, step, tracker
 from raft.messages import NONE, ReadState
 

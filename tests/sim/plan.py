@@ -11,7 +11,7 @@ from random import Random
 from typing import NamedTuple
 
 from cluster.replica import ReplicaConfig
-from etcdpy.config.config import Config
+from etcdpy.server.config.config import Config
 from raft.config import Config as RaftConfig
 
 MILLISECOND = 1_000_000

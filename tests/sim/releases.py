@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from cluster.members.cluster_version import FIRST, Version
-from etcdpy.v2.commands import Op
-from etcdpy.v3.commands import FIRST_OP
+from etcdpy.server.v2.commands import Op
+from etcdpy.server.v3.commands import FIRST_OP
 
 OLD, NEW = "0.1.0", "0.5.0"
 NEW_COMMANDS = frozenset({Op.UPDATE})

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
-from etcdpy.config.config import parse
-from etcdpy.member.initial_check import DataDiffers
-from etcdpy.v3.commands import Alarm, AlarmKind, Compact, Put, RoleAdd
+from etcdpy.server.config.config import parse
+from etcdpy.server.member.initial_check import DataDiffers
+from etcdpy.server.v3.commands import Alarm, AlarmKind, Compact, Put, RoleAdd
 from tests.sim import world as worlds
 from tests.sim.invariants.no_false_alarm import NoFalseAlarm
 from tests.sim.member import SimMember

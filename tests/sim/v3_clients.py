@@ -7,7 +7,7 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from etcdpy.v3.commands import Compact, DeleteRange, LeaseExpire, LeaseGrant, LeaseRenew, LeaseRevoke, Put, Txn
+from etcdpy.server.v3.commands import Compact, DeleteRange, LeaseExpire, LeaseGrant, LeaseRenew, LeaseRevoke, Put, Txn
 
 from .releases import NEW
 

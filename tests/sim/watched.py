@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING, Any
 from cluster import state_machine as ports
 from cluster.applier import Applier
 from cluster.clock import ClusterClock
+from cluster.member_changes.promotion import Promotion
 from cluster.members.cluster_version import FIRST
 from cluster.members.membership import Membership
 from cluster.node import ClusterNode
-from cluster.promotion import Promotion
 from cluster.state_machine import Position, UnknownCommand
 from cluster.storage.clock_file import ClockFile
 from cluster.storage.syncer import InlineSyncer
-from etcdpy.member.state_machine import FrozenState, StateMachine
-from etcdpy.v2.store.store import Store
-from etcdpy.v3.commands import FIRST_OP, LeaseExpire
+from etcdpy.server.member.state_machine import FrozenState, StateMachine
+from etcdpy.server.v2.store.store import Store
+from etcdpy.server.v3.commands import FIRST_OP, LeaseExpire
 from raft.config import Config
 from raft.errors import InvalidMessage
 from raft.messages import ConfChange, ConfState, Entry, Message, Ready, Snapshot

@@ -12,8 +12,8 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-from cluster.bootstrap import InitialCluster
 from cluster.members.membership import Member, Membership, compute_member_id
+from cluster.start.bootstrap import InitialCluster
 from raft.messages import Message
 
 from .churn import Churn

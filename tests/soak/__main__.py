@@ -17,7 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from etcdpy import compiled
+from etcdpy.base import compiled
 from tests.soak.deployment import Deployment, deployed
 from tests.soak.drawing import draw
 from tests.soak.run import Run

@@ -13,12 +13,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from etcdpy import compiled
-from etcdpy.compile import copy_sources
+from etcdpy.base import compiled
 from etcdpy.testing.process import Process
 from tests.soak.pacing import PASSWORD, TICK, USER, AgentSettings, Settings
 from tests.support.certificates import CLIENT
 from tests.support.named_hosts import NamedCluster, NamedHost, NamedNetwork
+from tools.compile import copy_sources
 
 PYTHON: Final = (sys.executable, "-P", "-m")
 START_SECONDS: Final = 180.0

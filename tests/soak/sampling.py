@@ -12,7 +12,7 @@ from typing import Final
 import psutil
 
 from cluster.storage.free_space import RESERVE
-from etcdpy.offline.archive.segments import FINISHED, OPEN
+from etcdpy.recovery.archive.segments import FINISHED, OPEN
 from tests.soak.verdict import DESCRIPTORS, FILES, LOG_BYTES, MEMORY, OTHER_BYTES, THREADS, Figure
 
 LOG_SUFFIXES: Final = (".wal", RESERVE, FINISHED, OPEN)

@@ -6,9 +6,9 @@ import random
 
 import pytest
 
-from etcdpy.process import garbage
-from etcdpy.process.logs import TextFormatter
-from tests.etcdpy.process.test_garbage import Process, collector  # noqa: F401
+from etcdpy.server.process import garbage
+from etcdpy.server.process.logs import TextFormatter
+from tests.etcdpy.server.process.test_garbage import Process, collector  # noqa: F401
 from tests.soak.verdict import (
     DESCRIPTORS,
     FILES,

@@ -25,10 +25,10 @@ from urllib.parse import urlsplit
 import ngh2
 import uvloop
 
+from etcdpy.base.protocol.methods import METHODS
 from etcdpy.client.v3 import codec
-from etcdpy.http.direct import MAX_REMEMBERED
-from etcdpy.protocol.methods import METHODS
 from etcdpy.registry.dns.wire import encode_name
+from etcdpy.server.http.direct import MAX_REMEMBERED
 from tests.soak import pacing
 from tests.soak.pacing import PASSWORD, TICK, USER, AgentSettings, Load, Refused, Settings
 from tests.support import http2

@@ -16,7 +16,7 @@ from itertools import pairwise
 from statistics import median
 from typing import Final, NamedTuple
 
-from etcdpy.process.garbage import MUCH_GARBAGE
+from etcdpy.server.process.garbage import MUCH_GARBAGE
 
 MB: Final = 1_000_000
 WINDOWS: Final = 6

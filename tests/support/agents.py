@@ -14,8 +14,8 @@ from unittest.mock import patch
 
 import pytest
 
-from cluster.bootstrap import CannotJoin
-from cluster.joining import NoPeerAnswers
+from cluster.start.bootstrap import CannotJoin
+from cluster.start.joining import NoPeerAnswers
 from cluster.storage.data_dir import DataDir
 from etcdpy.agent import calls, credentials, wire
 from etcdpy.agent.agent import Restart, run_agent
@@ -25,13 +25,13 @@ from etcdpy.agent.starting import Options, start
 from etcdpy.agent.status import gather_facts, status_of
 from etcdpy.agent.store import Store
 from etcdpy.agent.tokens import make_token
+from etcdpy.base.names.urls import known_addresses
+from etcdpy.base.pki.files import read_certificate, read_pair
 from etcdpy.client import AsyncClient, EtcdError
 from etcdpy.client.http import Request
-from etcdpy.config.config import Machine, parse
-from etcdpy.member.server import open_server
-from etcdpy.names.urls import known_addresses
-from etcdpy.pki.files import read_certificate, read_pair
 from etcdpy.registry.monitoring import Parts
+from etcdpy.server.config.config import Machine, parse
+from etcdpy.server.member.server import open_server
 from tests.support.ports import free_ports
 
 SECONDS = 60.0

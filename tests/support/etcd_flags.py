@@ -9,9 +9,9 @@ import re
 from collections import defaultdict
 from pathlib import Path
 
-from etcdpy.config.config import FLAGS
-from etcdpy.config.flags import find_flag
-from etcdpy.config.foreign_flags import FIRST_START, FOREIGN
+from etcdpy.server.config.config import FLAGS
+from etcdpy.server.config.flags import find_flag
+from etcdpy.server.config.foreign_flags import FIRST_START, FOREIGN
 
 PAGE = Path(__file__).parents[2] / "docs" / "migration.md"
 TABLE = re.compile(r"(?<=<!-- generated: python -m tests.support.etcd_flags -->\n).*?(?=<!-- end -->)", re.DOTALL)

@@ -1,7 +1,7 @@
 """A state in etcd's format."""
 
-from etcdpy.etcd_snapshot.writing import encoded_from
-from etcdpy.v3.store.frozen import FrozenKeys
+from etcdpy.server.etcd_files.snapshot.writing import encoded_from
+from etcdpy.server.v3.store.frozen import FrozenKeys
 
 
 def encoded(v2, v3, now_ns):

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
 
-from etcdpy.moments import now
-from etcdpy.offline.archive.folder import Survey
-from etcdpy.offline.archive.timeline import Span
+from etcdpy.recovery.archive.folder import Survey
+from etcdpy.recovery.archive.timeline import Span
+from etcdpy.recovery.moments import now
 from etcdpy.testing.process import Process
 from tests.support.cluster import eventually
 from tests.support.forking import ETCDPYCTL

@@ -20,7 +20,7 @@ COMMANDS = (
     "etcdpy.cli.dns",
     "etcdpy.cli.mirror",
     "etcdpy.cli.service.run",
-    "etcdpy.offline.restore",
+    "etcdpy.recovery.restore",
 )
 
 

@@ -1,5 +1,5 @@
-"""A gRPC client for the v3 API, on grpcio. Messages are dicts as in `etcdpy.protocol`: bytes, numbers for enums, and
-no fields with default values. A method is the last part of its path.
+"""A gRPC client for the v3 API, on grpcio. Messages are dicts as in `etcdpy.base.protocol`: bytes, numbers for enums,
+and no fields with default values. A method is the last part of its path.
 
     with GrpcClient(member.url) as client:
         client.call("Put", {"key": b"k", "value": b"v"})
@@ -20,8 +20,8 @@ os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")  # its handlers would run
 
 import grpc
 
-from etcdpy.protocol.methods import METHODS
-from etcdpy.v3.grpc import codec
+from etcdpy.base.protocol.methods import METHODS
+from etcdpy.server.v3.grpc import codec
 
 DEADLINE_SECONDS = 20.0
 

@@ -10,21 +10,21 @@ from typing import Any, NoReturn
 from unittest.mock import AsyncMock
 
 from cluster.calls import Calls
-from cluster.disk_status import DiskStatus
+from cluster.disk.disk_status import DiskStatus
 from cluster.errors import RequestTimeout
 from cluster.members.membership import Member, Membership, MembershipError
 from cluster.node import NodeStatus
 from cluster.state_machine import Position
 from cluster.transport.dial import DialError
 from cluster.transport.stats import TransportStats
-from etcdpy.cluster_service import ClusterService
-from etcdpy.config.config import Config
-from etcdpy.login.policy import Policy, Users
-from etcdpy.member.ports import Peers, open_ports
-from etcdpy.member.state_machine import StateMachine
-from etcdpy.member.stop_deadline import StopDeadline
-from etcdpy.monitoring.sources import Sources
-from etcdpy.v2.store.store import Store
+from etcdpy.server.cluster_service import ClusterService
+from etcdpy.server.config.config import Config
+from etcdpy.server.login.policy import Policy, Users
+from etcdpy.server.member.ports import Peers, open_ports
+from etcdpy.server.member.state_machine import StateMachine
+from etcdpy.server.member.stop_deadline import StopDeadline
+from etcdpy.server.monitoring.sources import Sources
+from etcdpy.server.v2.store.store import Store
 from raft.messages import ConfChange, ConfChangeType, Role
 
 START_NS = 1_700_000_000_000_000_000

@@ -12,7 +12,7 @@ from typing import Any
 import aiohttp
 import uvloop
 
-from etcdpy.golang.url import Url
+from etcdpy.base.golang.url import Url
 from tests.support.certificates import SERVER, Authority
 from tests.support.in_process import DEADLINE_SECONDS, Cluster, MemberProcess
 

@@ -20,10 +20,10 @@ import uvloop
 import yarl
 
 from cluster.storage.data_dir import DataDir
-from etcdpy.config.config import Config
-from etcdpy.golang.url import Url
-from etcdpy.member.server import Server, open_server
-from etcdpy.v2.store import snapshot
+from etcdpy.base.golang.url import Url
+from etcdpy.server.config.config import Config
+from etcdpy.server.member.server import Server, open_server
+from etcdpy.server.v2.store import snapshot
 from tests.support.cluster import Answer
 from tests.support.ports import free_ports
 from tests.support.waiting import until

@@ -5,13 +5,13 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
-from cluster.bootstrap import InitialCluster
 from cluster.codec import pack_value
+from cluster.start.bootstrap import InitialCluster
 from cluster.storage.snapshot_format import encoded
-from etcdpy.member.state_machine import StateMachine
-from etcdpy.offline.restore import restore
-from etcdpy.v2.store.store import Store
-from etcdpy.v3.commands import Put
+from etcdpy.recovery.restore import restore
+from etcdpy.server.member.state_machine import StateMachine
+from etcdpy.server.v2.store.store import Store
+from etcdpy.server.v3.commands import Put
 from raft.messages import ConfState, Snapshot
 from tests.support.cluster import Cluster
 

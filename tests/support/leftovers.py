@@ -14,9 +14,9 @@ from collections import Counter, deque
 
 import uvloop
 
-from etcdpy.process.record import Record
-from etcdpy.process.scheduler import Job
-from etcdpy.process.work import Work
+from etcdpy.server.process.record import Record
+from etcdpy.server.process.scheduler import Job
+from etcdpy.server.process.work import Work
 
 SHORT_LIVED = (Record, Work, Job, asyncio.Task, uvloop.loop.UVBaseTransport, ssl.SSLObject, BaseException)
 """Whatever keeps a call or a connection keeps one of these, too."""

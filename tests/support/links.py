@@ -5,10 +5,10 @@ from collections import deque
 
 import httptools
 
-from etcdpy.golang.json_values import loads
-from etcdpy.protocol.methods import METHODS
-from etcdpy.v3.gateway.json_codec import codec_of
-from etcdpy.v3.grpc import codec
+from etcdpy.base.golang.json_values import loads
+from etcdpy.base.protocol.methods import METHODS
+from etcdpy.server.v3.gateway.json_codec import codec_of
+from etcdpy.server.v3.grpc import codec
 from tests.support import http2
 from tests.support.http_fakes import FORM, request_bytes
 from tests.support.v3_json import encoded

@@ -1,7 +1,7 @@
 """The server's parser for HTTP/1.x, without a connection."""
 
-from etcdpy.http.head import Head
-from etcdpy.http.parser import RequestParser
+from etcdpy.server.http.head import Head
+from etcdpy.server.http.parser import RequestParser
 
 
 def requests_in(pieces):

@@ -1,6 +1,6 @@
 """Random values for the messages of the v3 API."""
 
-from etcdpy.protocol.kinds import Enum, Message
+from etcdpy.base.protocol.kinds import Enum, Message
 
 NUMBERS = (1, 2, 127, 128, 16_383, 16_384, 2**21, 2**31, 2**56, 2**62, 2**63 - 1)
 

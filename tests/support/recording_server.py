@@ -2,12 +2,12 @@
 
 import asyncio
 
-from etcdpy.http.app import App
-from etcdpy.http.direct import DirectRoutes
-from etcdpy.http.guard import Guard
-from etcdpy.http.linger import TOTAL_SECONDS
-from etcdpy.http.responses import Response
-from etcdpy.http.server import Server
+from etcdpy.server.http.app import App
+from etcdpy.server.http.direct import DirectRoutes
+from etcdpy.server.http.guard import Guard
+from etcdpy.server.http.linger import TOTAL_SECONDS
+from etcdpy.server.http.responses import Response
+from etcdpy.server.http.server import Server
 from tests.support.request_sequences import UNREAD_BYTES
 
 MAX_BODY_BYTES = 1 << 20

@@ -1,7 +1,7 @@
 """Random sequences of valid and nearly valid requests of HTTP/1.x, and a model of a server that reads them.
 
 The model shares no code with the server, and sees all bytes at once. It refuses what Go's net/http refuses, and what
-`etcdpy/http/DESIGN.md` lists as intended differences.
+`etcdpy/server/http/DESIGN.md` lists as intended differences.
 """
 
 import re

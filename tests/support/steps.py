@@ -1,7 +1,7 @@
 """Runs work in steps without the scheduler."""
 
-from etcdpy.process.scheduler import Share
-from etcdpy.process.work import Work
+from etcdpy.server.process.scheduler import Share
+from etcdpy.server.process.work import Work
 
 
 def finished(steps):

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from math import ceil
 from typing import Any
 
-from etcdpy.v2.store.event import Event, NodeView
+from etcdpy.server.v2.store.event import Event, NodeView
 
 SECOND = 10**9
 

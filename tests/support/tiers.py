@@ -19,7 +19,7 @@ between our server and etcd."""
 
 STARTING_FIXTURES = frozenset({"pytester", "live", "needs_toxiproxy", "usual_priority"})
 
-FOLLOWED = ("tests.", "bench.", "etcdpy.testing", "etcdpy.compile", "etcdpy.registry.checks")
+FOLLOWED = ("tests.", "bench.", "etcdpy.testing", "tools.compile", "etcdpy.registry.checks")
 
 
 def starts_a_process(item):

@@ -8,12 +8,12 @@ import json
 
 import aiohttp
 
-from etcdpy.golang.json_values import loads
-from etcdpy.protocol.methods import METHODS
-from etcdpy.v3.errors import ErrorKind
-from etcdpy.v3.gateway import responses
-from etcdpy.v3.gateway.json_codec import codec_of
-from etcdpy.v3.store.record import Record
+from etcdpy.base.golang.json_values import loads
+from etcdpy.base.protocol.methods import METHODS
+from etcdpy.server.v3.errors import ErrorKind
+from etcdpy.server.v3.gateway import responses
+from etcdpy.server.v3.gateway.json_codec import codec_of
+from etcdpy.server.v3.store.record import Record
 from tests.support.grpc_client import GrpcClient, GrpcError
 from tests.support.http_fakes import Answer, Watching, request_bytes
 

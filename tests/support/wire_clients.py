@@ -10,8 +10,8 @@ import struct
 
 import ngh2
 
-from etcdpy.v3.gateway.json_codec import codec_of
-from etcdpy.v3.grpc import codec
+from etcdpy.server.v3.gateway.json_codec import codec_of
+from etcdpy.server.v3.grpc import codec
 from tests.support.http2 import message
 
 SECONDS = 20.0

@@ -14,7 +14,7 @@ import os
 from collections.abc import Sequence
 from typing import Final
 
-from cluster.logs import get_logger
+from cluster.process.logs import get_logger
 from cluster.storage.disk import UNLIMITED_BYTES, Disk, FileStatus, sync_failure, syncing, writing
 from cluster.storage.failures import DiskFull, StorageFailed
 from cluster.storage.trash import Trash

@@ -12,7 +12,7 @@ def backup(_: Connection, options: Options) -> None:
     import logging
 
     from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
-    from etcdpy.offline.backup import CannotBackUp, back_up
+    from etcdpy.recovery.backup import CannotBackUp, back_up
 
     paths = [Path(options[name]) if options[name] else None for name in ("wal-dir", "backup-wal-dir")]
     for name in ("data-dir", "backup-dir"):

@@ -6,9 +6,9 @@ from collections.abc import Callable, Mapping, Sequence
 from posixpath import normpath
 from typing import Any, Final, NamedTuple, NoReturn
 
+from etcdpy.base.golang.duration import parse_duration
+from etcdpy.base.golang.flags import flags_first, invalid, parse_flags
 from etcdpy.cli.etcdctl.connection import Connection
-from etcdpy.golang.duration import parse_duration
-from etcdpy.golang.flags import flags_first, invalid, parse_flags
 
 BAD_ARGUMENTS: Final = 1
 BAD_CONNECTION: Final = 2

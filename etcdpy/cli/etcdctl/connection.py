@@ -11,6 +11,7 @@ from getpass import getpass
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlencode
 
+from etcdpy.base.names.resolver import DnsError, wait_for_any
 from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.endpoints import UNIX_URL, Endpoints, split_urls
 from etcdpy.client.errors import EtcdError, from_body
@@ -19,7 +20,6 @@ from etcdpy.client.http import FORM, Answer, Request
 from etcdpy.client.keys import path_of
 from etcdpy.client.session import Session
 from etcdpy.client.tls import make_context
-from etcdpy.names.resolver import DnsError, wait_for_any
 
 WITH_CLUSTER_ID: Final = ("/v2/keys", "/v2/members")
 """etcd's answers to these requests have a cluster id."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from etcdpy.names.resolver import DnsError
-from etcdpy.names.srv import srv_records
+from etcdpy.base.names.resolver import DnsError
+from etcdpy.base.names.srv import srv_records
 
 SERVICES: Final = {"https": "_etcd-client-ssl._tcp", "http": "_etcd-client._tcp"}
 
@@ -20,7 +20,7 @@ def discover(domain: str) -> list[str]:
             for host, port in srv_records(f"{service}.{domain}")
         ]
     except ModuleNotFoundError:
-        from etcdpy.extras import install_command
+        from etcdpy.base.extras import install_command
 
         raise ValueError(f"--discovery-srv needs the package dnspython: {install_command(['dnspython'])}") from None
     except DnsError as error:

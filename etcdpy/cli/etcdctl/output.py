@@ -7,8 +7,8 @@ import sys
 from collections.abc import Sequence
 from typing import Any, Final
 
+from etcdpy.base.golang.json_string import quote
 from etcdpy.client.http import Answer
-from etcdpy.golang.json_string import quote
 
 UNITS: Final = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
 

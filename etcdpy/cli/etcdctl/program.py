@@ -9,6 +9,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, Final
 
+from etcdpy.base.golang.flags import FlagError, HelpRequested
 from etcdpy.cli.etcdctl.command import (
     BAD_ARGUMENTS,
     BAD_CONNECTION,
@@ -25,7 +26,6 @@ from etcdpy.cli.etcdctl.command import (
 from etcdpy.cli.etcdctl.connection import Connection, Target, ask_password, describe
 from etcdpy.client.errors import EtcdError, Unavailable
 from etcdpy.client.session import MEMBERS
-from etcdpy.golang.flags import FlagError, HelpRequested
 
 ETCDCTL_VERSION: Final = "3.4.23"
 """The last one that has the v2 API by default."""

@@ -16,8 +16,8 @@ from etcdpy.cli.etcdctl.snapshot_terminal import one_line_errors, only_path, pro
 from etcdpy.client.tls import make_context
 
 if TYPE_CHECKING:
-    from cluster.bootstrap import InitialCluster
-    from etcdpy.offline.snapshot_file import Status
+    from cluster.start.bootstrap import InitialCluster
+    from etcdpy.recovery.snapshot_file import Status
 
 DEFAULT_PEER_URL: Final = "http://localhost:2380"
 
@@ -28,7 +28,7 @@ def save(etcd: Connection, options: Options) -> None:
         raise Failure(1, f"Error: unsupported --format {options['format']}: choose etcdpy or etcd")
     for_etcd = options["format"] == "etcd"
     with one_line_errors():
-        from etcdpy.offline.save import save as save_snapshot
+        from etcdpy.recovery.save import save as save_snapshot
 
         target = etcd.target
         tls = make_context(target.ca, target.cert, target.key)
@@ -63,7 +63,7 @@ def status(etcd: Connection, options: Options) -> None:
         print_status(file, etcd.output)
         return
     with one_line_errors(), progress_line(file) as progress:
-        from etcdpy.offline.snapshot_file import read_status
+        from etcdpy.recovery.snapshot_file import read_status
 
         found = read_status(file, progress)
     print(form(found))
@@ -120,8 +120,8 @@ def restore(_: Connection, options: Options) -> None:
     if bool(bump) != options["mark-compacted"]:
         raise Failure(1, "Error: --mark-compacted is required if --bump-revision is above 0, and not allowed otherwise")
     with one_line_errors(), progress_line(file) as progress:
-        from etcdpy.offline.restore import restore as restore_member
-        from etcdpy.offline.snapshot_file import has_old_v2, is_from_etcd
+        from etcdpy.recovery.restore import restore as restore_member
+        from etcdpy.recovery.snapshot_file import has_old_v2, is_from_etcd
 
         from_etcd = not file.is_dir() and is_from_etcd(file)
         is_v2_old = from_etcd and has_old_v2(file)
@@ -155,10 +155,10 @@ def restore(_: Connection, options: Options) -> None:
 
 def _initial_cluster(options: Options) -> InitialCluster:
     """By default, the cluster has one member."""
-    from cluster.bootstrap import InitialCluster
-    from etcdpy.config.flag_values import advertised_urls, initial_cluster
-    from etcdpy.names.resolver import DnsError
-    from etcdpy.names.urls import matching
+    from cluster.start.bootstrap import InitialCluster
+    from etcdpy.base.names.resolver import DnsError
+    from etcdpy.base.names.urls import matching
+    from etcdpy.server.config.flag_values import advertised_urls, initial_cluster
 
     name = options["name"] or "default"
     flag = "initial-advertise-peer-urls"

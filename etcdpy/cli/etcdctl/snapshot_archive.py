@@ -15,14 +15,14 @@ from etcdpy.cli.etcdctl.connection import Connection
 from etcdpy.cli.etcdctl.output import table
 from etcdpy.cli.etcdctl.snapshot_terminal import one_line_errors, only_path, progress_line
 from etcdpy.client.tls import make_context
-from etcdpy.moments import SECOND, now, parse, parse_length, show
+from etcdpy.recovery.moments import SECOND, now, parse, parse_length, show
 
 if TYPE_CHECKING:
-    from etcdpy.offline.archive.changes import Change
-    from etcdpy.offline.archive.folder import Survey
-    from etcdpy.offline.archive.follow import Follower
-    from etcdpy.offline.archive.recovery import Until
-    from etcdpy.offline.archive.timeline import Span
+    from etcdpy.recovery.archive.changes import Change
+    from etcdpy.recovery.archive.folder import Survey
+    from etcdpy.recovery.archive.follow import Follower
+    from etcdpy.recovery.archive.recovery import Until
+    from etcdpy.recovery.archive.timeline import Span
 
 
 class Value(list[str]):
@@ -35,8 +35,8 @@ class Value(list[str]):
 def follow(etcd: Connection, options: Options) -> None:
     folder, keep = only_path(options), _keep(*options["keep"])
     with one_line_errors(), progress_line(folder) as progress:
-        from etcdpy.offline.archive.feed import Feed
-        from etcdpy.offline.archive.follow import Follower
+        from etcdpy.recovery.archive.feed import Feed
+        from etcdpy.recovery.archive.follow import Follower
 
         target = etcd.target
         tls = make_context(target.ca, target.cert, target.key)
@@ -80,7 +80,7 @@ def _serve_metrics(address: str, follower: Follower) -> None:
 
 
 def read_until(options: Options) -> Until:
-    from etcdpy.offline.archive.recovery import Until
+    from etcdpy.recovery.archive.recovery import Until
 
     if not options["until-revision"]:
         return Until(time=_moment(options, "until"))
@@ -113,7 +113,7 @@ def log(etcd: Connection, options: Options) -> None:
     (survey, spans), prefix = _survey(folder), os.fsencode(options["prefix"])
     erase = "\r\033[K" if sys.stdout.isatty() else ""
     with one_line_errors():
-        from etcdpy.offline.archive.changes import list_changes
+        from etcdpy.recovery.archive.changes import list_changes
 
         for before, span in zip([None, *spans], spans, strict=False):
             if span.last.time < since:
@@ -171,8 +171,8 @@ def _survey(folder: Path) -> tuple[Survey, list[Span]]:
     """Also returns the spans that can be restored. There is at least one."""
     warnings: list[str] = []
     with one_line_errors(), progress_line(folder) as progress:
-        from etcdpy.offline.archive.folder import Survey
-        from etcdpy.offline.archive.recovery import require_spans, trusted_spans
+        from etcdpy.recovery.archive.folder import Survey
+        from etcdpy.recovery.archive.recovery import require_spans, trusted_spans
 
         survey = Survey(folder, verifies=True, progress=progress)
         require_spans(survey)

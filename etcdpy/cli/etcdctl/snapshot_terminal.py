@@ -24,9 +24,9 @@ def only_path(options: Options) -> Path:
 def one_line_errors() -> Iterator[None]:
     """SIGTERM and SIGHUP have the same effect as Ctrl-C, so that unfinished files are removed."""
     from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
-    from etcdpy.offline.restore import CannotRestore
-    from etcdpy.offline.save import CannotSave
-    from etcdpy.offline.snapshot_file import InvalidSnapshot
+    from etcdpy.recovery.restore import CannotRestore
+    from etcdpy.recovery.save import CannotSave
+    from etcdpy.recovery.snapshot_file import InvalidSnapshot
 
     for number in (signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) == signal.SIG_DFL:

@@ -14,6 +14,8 @@ from typing import Any, Final
 
 import click
 
+from etcdpy.base.names.resolver import DnsError, wait_for_any
+from etcdpy.base.names.urls import patiently
 from etcdpy.cli.child import Child, CommandWithChild
 from etcdpy.cli.clients import client_of
 from etcdpy.cli.connecting import connects, print_warnings
@@ -21,8 +23,6 @@ from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.service.flags import Port, describes_entry, domain, formats, read_address, read_port
 from etcdpy.cli.service.output import address_of
 from etcdpy.client import EtcdError
-from etcdpy.names.resolver import DnsError, wait_for_any
-from etcdpy.names.urls import patiently
 from etcdpy.registry import Registration
 from etcdpy.registry.formats import Format
 from etcdpy.registry.listening import Listener, Names, listeners, name_of

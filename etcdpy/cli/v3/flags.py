@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import click
 
+from etcdpy.base.golang.flags import FlagError, parse_flags
 from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.command import Flag, take_flags
 from etcdpy.cli.etcdctl.connection import Target
@@ -17,7 +18,6 @@ from etcdpy.cli.flags import in_spelling_of_click
 from etcdpy.cli.v3.output import FORMATS
 from etcdpy.client import EtcdError
 from etcdpy.client.v3.values import key_range as range_of
-from etcdpy.golang.flags import FlagError, parse_flags
 
 
 class _Number(click.ParamType[int]):

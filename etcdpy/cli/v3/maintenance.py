@@ -7,13 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 import click
 
+from etcdpy.base.protocol.kinds import Fields
 from etcdpy.cli.clients import v3_client_of
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.member_urls import MemberUrls
 from etcdpy.cli.v3.flags import NUMBER, GoCommand, connects_and_prints, describe
 from etcdpy.cli.v3.output import Printer, show
 from etcdpy.client import EtcdError
-from etcdpy.protocol.kinds import Fields
 
 
 @click.command(cls=GoCommand)

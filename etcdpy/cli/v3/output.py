@@ -8,9 +8,9 @@ from base64 import b64encode
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
+from etcdpy.base.golang.quote import quote
+from etcdpy.base.protocol.kinds import Fields
 from etcdpy.cli.etcdctl.output import size, table
-from etcdpy.golang.quote import quote
-from etcdpy.protocol.kinds import Fields
 
 Lines = Iterator[str | bytes]
 

@@ -11,7 +11,6 @@ from typing import NamedTuple
 
 import click
 
-from etcdpy import moments
 from etcdpy.cli import reverting
 from etcdpy.cli.clients import async_v3_client_of
 from etcdpy.cli.etcdctl.connection import Target
@@ -19,9 +18,10 @@ from etcdpy.cli.reverting import Request
 from etcdpy.cli.v3.flags import NUMBER, GoCommand, connects_v3
 from etcdpy.client import HistoryCleared, InvalidRequest
 from etcdpy.client.v3 import AsyncClient, Item
-from etcdpy.revert import v3
-from etcdpy.revert.outcome import Outcome
-from etcdpy.revert.plan import Plan, needed_leases, plan_v3
+from etcdpy.recovery import moments
+from etcdpy.recovery.revert import v3
+from etcdpy.recovery.revert.outcome import Outcome
+from etcdpy.recovery.revert.plan import Plan, needed_leases, plan_v3
 
 
 class _Past(NamedTuple):

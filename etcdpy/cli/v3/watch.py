@@ -10,14 +10,14 @@ from typing import Final
 
 import click
 
+from etcdpy.base.golang.quote import quote
+from etcdpy.base.protocol.kinds import Fields
 from etcdpy.cli.clients import v3_client_of
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.v3.flags import GoCommand, connects_and_prints, key_range, number, prefix
 from etcdpy.cli.v3.output import EVENTS, Printer, show
 from etcdpy.client.v3 import Client, Event, Item, Resync
 from etcdpy.client.v3.watching import Watching
-from etcdpy.golang.quote import quote
-from etcdpy.protocol.kinds import Fields
 
 COMMAND: Final = "etcdpy.watch_command"
 

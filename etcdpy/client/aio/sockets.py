@@ -8,11 +8,11 @@ import ssl
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from etcdpy.base.names import aio
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.http import ConnectionFailed
 from etcdpy.client.sockets import adopt, failure_of, is_for_another_name
 from etcdpy.client.tls import for_connection
-from etcdpy.names import aio
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 

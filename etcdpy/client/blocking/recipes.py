@@ -10,13 +10,13 @@ from functools import partial
 from types import TracebackType
 from typing import Generic, Self, TypeVar
 
+from etcdpy.base.daemon_threads import start_thread
 from etcdpy.client.blocking.connections import Connections, Interrupted
 from etcdpy.client.errors import ClientClosed, EtcdError, LeaseLost
 from etcdpy.client.recipes import counter, queue
 from etcdpy.client.recipes.keeping import Keeping
 from etcdpy.client.recipes.lock import Lock
 from etcdpy.client.signals import is_from_signal_handler
-from etcdpy.daemon_threads import start_thread
 
 Kept = TypeVar("Kept", bound=Keeping)
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
+from etcdpy.base.protocol import methods
+from etcdpy.base.protocol.kinds import Fields
+from etcdpy.base.protocol.methods import Method
 from etcdpy.client.errors import EtcdError, PermissionDenied, Unavailable
 from etcdpy.client.flow import Flow
 from etcdpy.client.v3.session import Request, Session, has_writes
 from etcdpy.client.v3.values import validate_number
 from etcdpy.client.values import Member
-from etcdpy.protocol import methods
-from etcdpy.protocol.kinds import Fields
-from etcdpy.protocol.methods import Method
 
 UNARY: Final = {
     method.path.rpartition(".")[2].replace("/", "."): method

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from functools import cache, lru_cache
 from typing import Any, Final
 
-from etcdpy.protocol.kinds import BOOL, BYTES, INT64, STRING, UINT32, UINT64, Enum, Field, Fields, Message
-from etcdpy.protocol.messages import RESPONSE_HEADER
+from etcdpy.base.protocol.kinds import BOOL, BYTES, INT64, STRING, UINT32, UINT64, Enum, Field, Fields, Message
+from etcdpy.base.protocol.messages import RESPONSE_HEADER
 
 _VARINT, _SIZED = 0, 2
 _FIXED_BYTES: Final = {1: 8, 5: 4}

@@ -14,11 +14,11 @@ from urllib.parse import unquote
 import ngh2
 
 from etcdpy import __version__
+from etcdpy.base.protocol.framing import PREFIX_BYTES, MessageReader, is_one_message, prefix
+from etcdpy.base.protocol.status import INTERNAL, Headers, StatusError
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.flow import Call, Messages, Reply, now
 from etcdpy.client.http import NEEDS_TLS, TLS_RECORDS, ConnectionFailed, ConnectionLost, WrongScheme
-from etcdpy.protocol.framing import PREFIX_BYTES, MessageReader, is_one_message, prefix
-from etcdpy.protocol.status import INTERNAL, Headers, StatusError
 
 SILENCE_SECONDS: Final = 6.0
 """Then a PING asks whether the member lives: a paused one still answers TCP's keep-alives. etcd hangs up on PINGs that

@@ -7,6 +7,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, TypeAlias
 
+from etcdpy.base.protocol import methods
+from etcdpy.base.protocol.kinds import Fields
 from etcdpy.client.errors import CompareFailed, EtcdError, KeyExists, Unavailable, UnknownOutcome
 from etcdpy.client.flow import Flow, Sleep, now
 from etcdpy.client.v3 import leases
@@ -14,8 +16,6 @@ from etcdpy.client.v3.codec import to_bytes
 from etcdpy.client.v3.session import Request, Session
 from etcdpy.client.v3.transactions import Delete, Key, Put, transact
 from etcdpy.client.v3.values import Data, Item, Items, LeaseOrId, key_range, read_item, revision_of, validate_number
-from etcdpy.protocol import methods
-from etcdpy.protocol.kinds import Fields
 
 Modifier: TypeAlias = Callable[[Item | None], Data | None]
 

@@ -6,6 +6,8 @@ import os
 from contextlib import suppress
 from typing import Final
 
+from etcdpy.base.protocol import methods
+from etcdpy.base.protocol.status import RESOURCE_EXHAUSTED
 from etcdpy.client.errors import EtcdError, KeyNotFound, LeaseLost, Unavailable, UnknownOutcome
 from etcdpy.client.flow import Flow, now
 from etcdpy.client.keys import checked_ttl
@@ -13,8 +15,6 @@ from etcdpy.client.recipes.keeping import Keeping
 from etcdpy.client.v3.session import Request, Session
 from etcdpy.client.v3.statuses import LEASE_EXISTS, LEASE_NOT_FOUND
 from etcdpy.client.v3.values import LeaseOrId, lease_id
-from etcdpy.protocol import methods
-from etcdpy.protocol.status import RESOURCE_EXHAUSTED
 
 SHORTEST_REQUEST_SECONDS: Final = 1.0
 LONGEST_WAIT_SECONDS: Final = 1.0

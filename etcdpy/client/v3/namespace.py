@@ -7,9 +7,9 @@ from __future__ import annotations
 from functools import cache
 from typing import Final
 
+from etcdpy.base.protocol.kinds import BYTES, Field, Fields, Message
 from etcdpy.client.v3.codec import to_bytes
 from etcdpy.client.v3.values import key_range
-from etcdpy.protocol.kinds import BYTES, Field, Fields, Message
 
 _KEYS: Final = ("key", "keys", "name")
 """The last is the path of a lock or an election."""

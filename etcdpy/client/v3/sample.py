@@ -7,12 +7,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from etcdpy.base.protocol import methods
+from etcdpy.base.protocol.kinds import Fields
 from etcdpy.client.errors import EtcdError, Unavailable
 from etcdpy.client.flow import Flow
 from etcdpy.client.v3.session import Request, Session
 from etcdpy.client.v3.values import Event, Item, Items, read_item
-from etcdpy.protocol import methods
-from etcdpy.protocol.kinds import Fields
 
 ITEMS: Final = 8
 

@@ -11,6 +11,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+from etcdpy.base.protocol import methods
+from etcdpy.base.protocol.kinds import Fields
+from etcdpy.base.protocol.methods import Method
+from etcdpy.base.protocol.status import INTERNAL, UNAVAILABLE
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import EtcdError, PermissionDenied, Unavailable, UnknownOutcome
 from etcdpy.client.flow import Call, Exchange, Flow, Messages, Overdue, Pending, Reply, Sleep, now
@@ -22,10 +26,6 @@ from etcdpy.client.session import MEMBERS_FOR_ANYBODY
 from etcdpy.client.v3 import statuses
 from etcdpy.client.v3.codec import Damaged, decode, encode, to_bytes
 from etcdpy.client.v3.namespace import Namespace
-from etcdpy.protocol import methods
-from etcdpy.protocol.kinds import Fields
-from etcdpy.protocol.methods import Method
-from etcdpy.protocol.status import INTERNAL, UNAVAILABLE
 
 HAS_LEADER: Final = ((b"hasleader", b"true"),)
 """Without it, a member that is cut off keeps a watch silent, and a write waiting."""

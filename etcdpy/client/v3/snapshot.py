@@ -13,13 +13,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final, Self
 
-from etcdpy import system
+from etcdpy.base import system
+from etcdpy.base.protocol import methods
 from etcdpy.client.errors import EtcdError, Unavailable
 from etcdpy.client.flow import Flow, Messages, Receive, now
 from etcdpy.client.http import ConnectionFailed
 from etcdpy.client.v3.codec import Damaged, decode
 from etcdpy.client.v3.session import Request, Session
-from etcdpy.protocol import methods
 
 DIGEST_BYTES: Final = 32
 OWNER_ONLY: Final = 0o600

@@ -7,12 +7,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, Final, NoReturn
 
+from etcdpy.base.protocol import methods
+from etcdpy.base.protocol.kinds import Fields
 from etcdpy.client.flow import Flow
 from etcdpy.client.v3.codec import to_bytes
 from etcdpy.client.v3.session import Request, Session, has_writes
 from etcdpy.client.v3.values import Data, Item, Items, LeaseOrId, key_range, lease_id, read_item, revision_of
-from etcdpy.protocol import methods
-from etcdpy.protocol.kinds import Fields
 
 _TARGETS: Final = {
     "value": "VALUE",

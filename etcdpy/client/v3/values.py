@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Literal, NamedTuple, Protocol, TypeAlias
 
+from etcdpy.base.protocol.kinds import Fields
 from etcdpy.client.v3.codec import to_bytes
-from etcdpy.protocol.kinds import Fields
 
 Data: TypeAlias = str | bytes
 """A key or a value. A `str` is stored as UTF-8."""

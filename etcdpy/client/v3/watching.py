@@ -14,6 +14,8 @@ from collections import deque
 from contextlib import suppress
 from typing import Final, TypeAlias
 
+from etcdpy.base.protocol import methods
+from etcdpy.base.protocol.kinds import Fields
 from etcdpy.client.errors import EtcdError, HistoryCleared, PermissionDenied, Unavailable
 from etcdpy.client.flow import Flow, Messages, Receive, Sleep, now
 from etcdpy.client.http import ConnectionFailed, ConnectionLost
@@ -32,8 +34,6 @@ from etcdpy.client.v3.values import (
     seconds_of,
     validate_number,
 )
-from etcdpy.protocol import methods
-from etcdpy.protocol.kinds import Fields
 
 Batch: TypeAlias = list[Event] | Resync
 """The events are those of whole revisions."""

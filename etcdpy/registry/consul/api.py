@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from aiohttp import hdrs, web
 from aiohttp.typedefs import Handler
 
-from etcdpy.golang.duration import parse_duration
+from etcdpy.base.golang.duration import parse_duration
 from etcdpy.registry.consul.documents import DATACENTER, Listing, encode, node_id
 from etcdpy.registry.consul.results import ENDPOINTS, Endpoint, Selection
 from etcdpy.registry.consul.state import EVERYTHING, State

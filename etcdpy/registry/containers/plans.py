@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from etcdpy.golang.duration import parse_duration
+from etcdpy.base.golang.duration import parse_duration
 from etcdpy.registry.checks import Check, make_check
 from etcdpy.registry.containers.settings import Settings, is_on
 from etcdpy.registry.health import Policy

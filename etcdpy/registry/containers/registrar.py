@@ -16,9 +16,9 @@ from typing import Final, NoReturn
 from aiodocker import DockerError
 from aiohttp import ClientError
 
+from etcdpy.base.names.aio import patiently
+from etcdpy.base.names.resolver import DnsError, wait_for_any
 from etcdpy.client import AsyncClient, EtcdError, InvalidRequest, NotADirectory, NotAFile
-from etcdpy.names.aio import patiently
-from etcdpy.names.resolver import DnsError, wait_for_any
 from etcdpy.registry.addresses import own_address_async
 from etcdpy.registry.containers.checked import Checks
 from etcdpy.registry.containers.container import Container, Summary

@@ -10,8 +10,8 @@ from typing import Final
 from aiohttp import TCPConnector
 from aiohttp.abc import AbstractResolver, ResolveResult
 
+from etcdpy.base.names.aio import resolve
 from etcdpy.client.tls import make_context
-from etcdpy.names.aio import resolve
 
 LOOKUP_SECONDS: Final = 12.0
 """Enough for a look-up that begins with two dead name servers, and less than a request to Docker may take."""

@@ -12,12 +12,12 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Final
 
+from etcdpy.base.daemon_threads import start_thread
 from etcdpy.client.blocking.client import Client as V2Client
 from etcdpy.client.blocking.connections import Interrupted
 from etcdpy.client.errors import ClientClosed, EtcdError, NoV2Api, PermissionDenied
 from etcdpy.client.v3 import Client, Item
 from etcdpy.client.watching import RETRY_SECONDS
-from etcdpy.daemon_threads import start_thread
 from etcdpy.registry.following import REFUSED_SECONDS, Following
 from etcdpy.registry.instance import Instance
 from etcdpy.registry.maintenance import UNREADABLE, Mark, Marks, mark_key, marks_directory, read_mark, write_mark

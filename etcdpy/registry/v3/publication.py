@@ -15,11 +15,11 @@ from collections.abc import Callable, Iterable, Iterator
 from queue import Empty, SimpleQueue
 from typing import Final
 
+from etcdpy.base.daemon_threads import start_thread
 from etcdpy.client.derived import AnyClient, settings_of, v2_client_like, v3_client_like
 from etcdpy.client.errors import EtcdError, Unavailable, UnknownOutcome
 from etcdpy.client.flow import Flow, Sleep, now
 from etcdpy.client.recipes.keeping import REFRESHES_PER_TTL
-from etcdpy.daemon_threads import start_thread
 from etcdpy.registry.entry import FIRST_PAUSE_SECONDS, REMOVE_SECONDS
 from etcdpy.registry.instance import Instance
 from etcdpy.registry.v3.layouts import V3Layout, V3Settings

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.forked import ChildFailed, run_in_child
+from cluster.process.forked import ChildFailed, run_in_child
 from cluster.storage.disk import RealDisk
 from cluster.storage.snapshot_files import SnapshotName, Snapshotter
 from cluster.storage.snapshot_format import CorruptSnapshot

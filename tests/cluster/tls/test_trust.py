@@ -7,7 +7,7 @@ import pytest
 
 from cluster.tls.contexts import Tls, TlsConfig, TlsError
 from etcdpy.client.tls import make_context
-from etcdpy.pki.member_tls import LIKE_GO
+from etcdpy.server.member.member_tls import LIKE_GO
 from tests.support.certificate_cases import ACCEPTED, REFUSED, issued_by_a_certificate_with_only_the_key_usage
 from tests.support.certificates import CLIENT, SERVER, Authority
 from tests.support.handshake import handshake
@@ -144,7 +144,7 @@ def test_files_work_however_they_are_saved_and_joined(saved, tmp_path):
 
 
 def test_a_key_and_its_certificate_in_one_file_work_without_proc(tmp_path, monkeypatch):
-    monkeypatch.setattr("etcdpy.golang.pem._OWN_DESCRIPTORS", str(tmp_path / "none"))
+    monkeypatch.setattr("etcdpy.base.golang.pem._OWN_DESCRIPTORS", str(tmp_path / "none"))
     authority = Authority(tmp_path)
     user, both = authority.issue("user"), tmp_path / "both.pem"
     both.write_text(user.key_file.read_text() + user.cert_file.read_text(), "utf-16")

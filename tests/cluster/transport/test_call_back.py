@@ -6,7 +6,7 @@ import contextlib
 import pytest
 
 from cluster.transport.dial import open_connection
-from etcdpy.names.resolver import look_up
+from etcdpy.base.names.resolver import look_up
 from etcdpy.testing.cluster import eventually
 from tests.cluster.transport.transport_harness import Member, run_on, snap, snapshot_at
 from tests.support.waiting import until

@@ -17,10 +17,10 @@ from etcdpy.agent import calls, credentials, wire
 from etcdpy.agent.addresses import AGENT_PORT, client_url, peer_url
 from etcdpy.agent.errors import AgentError, Unreachable
 from etcdpy.agent.store import TOKENS
+from etcdpy.base.pki import certificates
+from etcdpy.base.pki.certificates import Kind, describe
+from etcdpy.base.pki.files import read_pair, write_pair
 from etcdpy.client import EtcdError
-from etcdpy.pki import certificates
-from etcdpy.pki.certificates import Kind, describe
-from etcdpy.pki.files import read_pair, write_pair
 from tests.support.agents import ask, is_served, refusal
 
 

@@ -17,7 +17,7 @@ from etcdpy.agent.agent_port import AgentPort
 from etcdpy.agent.directory import Role
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.roster import read_hosts
-from etcdpy.pki.files import read_pair
+from etcdpy.base.pki.files import read_pair
 from etcdpy.registry.dns.address import Address
 from tests.support.agents import SECONDS, new_address, refusal
 

@@ -4,8 +4,8 @@ import pytest
 
 from etcdpy.agent.directory import Directory, Role, State
 from etcdpy.agent.member_process import environment_of, flags_of
-from etcdpy.config.config import Machine, parse
-from etcdpy.names.urls import known_addresses
+from etcdpy.base.names.urls import known_addresses
+from etcdpy.server.config.config import Machine, parse
 
 
 def config_of(role, inherited):

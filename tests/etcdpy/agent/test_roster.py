@@ -8,7 +8,7 @@ from etcdpy.agent import credentials
 from etcdpy.agent.directory import Directory
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.roster import REMEMBERED_SECONDS, Host, Roster
-from etcdpy.pki.certificates import make_authority
+from etcdpy.base.pki.certificates import make_authority
 
 AUTHORITY = make_authority("a", credentials.AUTHORITY_PERIOD)
 IDS = [32 * digit for digit in "abcde"]

@@ -12,10 +12,10 @@ from etcdpy.agent import addresses, credentials
 from etcdpy.agent.agent_port import AgentPort
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.store import REPORTS
+from etcdpy.base.pki.files import read_certificate
 from etcdpy.client import KeyNotFound
 from etcdpy.client.tls import make_context
-from etcdpy.monitoring import health_socket
-from etcdpy.pki.files import read_certificate
+from etcdpy.server.monitoring import health_socket
 from tests.support.agents import new_address, soon
 from tests.support.fake_docker import FakeDocker
 

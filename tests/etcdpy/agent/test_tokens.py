@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from etcdpy.agent.credentials import AUTHORITY_PERIOD
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.tokens import Token, make_token, verify_token
-from etcdpy.pki.certificates import make_authority
+from etcdpy.base.pki.certificates import make_authority
 
 AUTHORITY = make_authority("a", AUTHORITY_PERIOD)
 TOKEN = make_token(AUTHORITY, 7, 2000, is_for_member=False)

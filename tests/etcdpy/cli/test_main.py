@@ -18,9 +18,9 @@ HEAVY = (
     "asyncio",
     "cluster",
     "cryptography",
-    "etcdpy.offline",
-    "etcdpy.pki",
-    "etcdpy.member.server",
+    "etcdpy.recovery",
+    "etcdpy.base.pki",
+    "etcdpy.server.member.server",
     "raft",
     "rich",
 )

@@ -1,4 +1,4 @@
-"""The flags and the output of `etcdpyctl pki`. `tests/etcdpy/pki` checks the certificates."""
+"""The flags and the output of `etcdpyctl pki`. `tests/etcdpy/base/pki` checks the certificates."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from etcdpy.base.pki.files import read_certificate
 from etcdpy.cli.more import commands
-from etcdpy.pki.files import read_certificate
 
 
 @pytest.fixture(autouse=True)

@@ -10,8 +10,8 @@ import pytest
 
 from etcdpy.client import UnknownOutcome, v3
 from etcdpy.mirror.tree import walk
-from etcdpy.moments import show
-from etcdpy.revert.outcome import Outcome
+from etcdpy.recovery.moments import show
+from etcdpy.recovery.revert.outcome import Outcome
 from tests.support.cluster import Cluster, eventually
 from tests.support.etcdctl import etcdpyctl
 from tests.support.follow import Follow
@@ -216,7 +216,7 @@ def test_v2_leaves_out_what_has_expired_before_the_preview_or_the_write(etcd):
     etcd.delete("/app", recursive=True)
     with (
         patch("time.time", return_value=time.time() + 150) as clock,
-        patch("etcdpy.revert.v2.clock_lead", return_value=0),  # the cluster's time passes, too
+        patch("etcdpy.recovery.revert.v2.clock_lead", return_value=0),  # the cluster's time passes, too
     ):
         assert "2 left out" in etcdpyctl("revert /app/early/in --from db --yes").output
         done = after_preview("revert /app --from db", lambda: clock.configure_mock(return_value=clock() + 100))

@@ -6,7 +6,7 @@ import weakref
 from unittest.mock import Mock
 
 from etcdpy.cli.serving import collect_garbage
-from tests.etcdpy.process.test_garbage import Node, collector  # noqa: F401
+from tests.etcdpy.server.process.test_garbage import Node, collector  # noqa: F401
 from tests.support.waiting import until
 
 

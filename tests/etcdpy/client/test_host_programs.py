@@ -234,7 +234,7 @@ def test_both_clients_work_without_what_windows_lacks(cluster, tmp_path):
                 delattr(module, name)
         socket.socketpair = lambda pair=socket.socketpair: pair(1)
         selectors.DefaultSelector = selectors.SelectSelector
-        absent = "fcntl termios resource pwd grp uvloop aiohttp grpc google.protobuf cluster raft etcdpy.v3"
+        absent = "fcntl termios resource pwd grp uvloop aiohttp grpc google.protobuf cluster raft etcdpy.server.v3"
         sys.modules.update(dict.fromkeys(absent.split()))
     """
     program = """

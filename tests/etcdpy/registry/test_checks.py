@@ -64,7 +64,7 @@ def test_a_connection_to_itself_proves_nothing(monkeypatch: pytest.MonkeyPatch) 
         connection.connect(address)
         return connection
 
-    monkeypatch.setattr("etcdpy.names.staggered.connect", connect_to_itself)
+    monkeypatch.setattr("etcdpy.base.names.staggered.connect", connect_to_itself)
     with pytest.raises(CheckFailed, match="nobody listens"):
         check("tcp", free_port())
 

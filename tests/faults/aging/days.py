@@ -11,9 +11,9 @@ from base64 import b64encode
 
 import aiohttp
 
-from cluster.runtime import real_runtime
-from etcdpy.config.token_options import jwt_options
-from etcdpy.golang.url import Url
+from cluster.process.runtime import real_runtime
+from etcdpy.base.golang.url import Url
+from etcdpy.server.config.token_options import jwt_options
 from tests.support.certificates import Authority
 from tests.support.grpc_client import GrpcClient, GrpcError
 from tests.support.https_cluster import change, peer_settings, secured, with_https_url

@@ -24,13 +24,13 @@ WARM_UP_DAYS = 3
 """Then each member has served each kind of request."""
 
 SMALL_LIMITS = {
-    "etcdpy.http.direct.MAX_REMEMBERED": 2,
-    "etcdpy.login.rate_limit.MAX_BUCKETS": 2,
-    "etcdpy.login.verifier.MAX_REMEMBERED": 2,
-    "etcdpy.pki.expiry.CHECK_SECONDS": 0.3,
-    "etcdpy.v3.store.history._BLOCK": 4,
-    "etcdpy.v3.upkeep.COMPACTION_TICKS": 3,
-    "etcdpy.v3.upkeep.MAX_NOTES": 2,
+    "etcdpy.server.http.direct.MAX_REMEMBERED": 2,
+    "etcdpy.server.login.rate_limit.MAX_BUCKETS": 2,
+    "etcdpy.server.login.verifier.MAX_REMEMBERED": 2,
+    "etcdpy.server.monitoring.expiry.CHECK_SECONDS": 0.3,
+    "etcdpy.server.v3.store.history._BLOCK": 4,
+    "etcdpy.server.v3.upkeep.COMPACTION_TICKS": 3,
+    "etcdpy.server.v3.upkeep.MAX_NOTES": 2,
 }
 """These caches are full, and this work is done, on the first days."""
 
@@ -99,7 +99,7 @@ def test_nothing_grows_and_the_members_still_work_and_restart(tmp_path, monkeypa
     days, samples = Days(tmp_path), []
     for name, limit in SMALL_LIMITS.items():
         monkeypatch.setattr(name, limit)
-    for module in ("cluster.assembly", "etcdpy.member.server"):
+    for module in ("cluster.start.assembly", "etcdpy.server.member.server"):
         monkeypatch.setattr(f"{module}.real_runtime", days.runtime)
     run_prepared(tmp_path, days.prepare, scenario)
     grown = growing(samples)

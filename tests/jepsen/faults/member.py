@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, ClassVar, Final
 
-from etcdpy.offline.members_api import ApiError, MembersApi
+from etcdpy.recovery.members_api import ApiError, MembersApi
 from tests.jepsen.cluster import Cluster, ends
 from tests.jepsen.fault import Fault, value_of
 from tests.support.cluster import Member

@@ -11,14 +11,14 @@ from pathlib import Path
 from string import Template
 from typing import Any, Final
 
-import etcdpy.web
+import etcdpy.server.web
 from tests.jepsen.history import UNANSWERED, Fault, History, Operation
 from tests.jepsen.report.rates import rates
 from tests.jepsen.report.timeline import timeline
 from tests.jepsen.verdict import WORST_FIRST, Verdict, worst
 
 HERE: Final = Path(__file__).parent
-UPLOT: Final = Path(etcdpy.web.__file__).parent / "libraries" / "uplot"
+UPLOT: Final = Path(etcdpy.server.web.__file__).parent / "libraries" / "uplot"
 
 
 def write_report(path: Path, history: History, verdicts: Mapping[str, Verdict]) -> None:

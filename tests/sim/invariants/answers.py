@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from cluster.state_machine import Position
-from etcdpy.v2.commands import Op
-from etcdpy.v2.errors import EtcdError
+from etcdpy.server.v2.commands import Op
+from etcdpy.server.v2.errors import EtcdError
 
 UNIQUE = frozenset({Op.SET, Op.CREATE, Op.COMPARE_AND_SWAP, Op.UPDATE})
 

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from cluster.state_machine import Position
-from etcdpy.v2.store import snapshot as store_snapshot
+from etcdpy.server.v2.store import snapshot as store_snapshot
 from raft.messages import Snapshot
 
 HASH_EVERY = 16

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from cluster.codec import unpack_value
-from etcdpy.v3.renewals import SETTLE
+from etcdpy.server.v3.renewals import SETTLE
 from raft.messages import Message, MessageType
 
 NAME = "held renewals"

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from cluster.state_machine import Position
-from etcdpy.v3.commands import Op
+from etcdpy.server.v3.commands import Op
 
 from .ttl import SECOND
 

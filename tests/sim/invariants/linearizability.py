@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from etcdpy.v2.errors import COMPARE_FAILED, KEY_NOT_FOUND
+from etcdpy.server.v2.errors import COMPARE_FAILED, KEY_NOT_FOUND
 
 from .applied_state_equal import AppliedStateEqual
 

@@ -6,8 +6,8 @@ from __future__ import annotations
 from typing import Any
 
 from cluster.codec import unpack_value
-from etcdpy.member.corruption_check import COMPARE, VERDICT
-from etcdpy.member.hasher import HASH, Report, Stage
+from etcdpy.server.member.corruption_check import COMPARE, VERDICT
+from etcdpy.server.member.hasher import HASH, Report, Stage
 from raft.messages import Message, MessageType
 from tests.sim.releases import OLD
 

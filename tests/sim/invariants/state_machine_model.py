@@ -8,8 +8,8 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from cluster.state_machine import Position
-from etcdpy.v2.commands import Op
-from etcdpy.v2.errors import EtcdError
+from etcdpy.server.v2.commands import Op
+from etcdpy.server.v2.errors import EtcdError
 from tests.support.store_model import Model, Refused, plain
 
 NOTHING = object()

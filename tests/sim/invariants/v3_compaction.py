@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from cluster.state_machine import Position
-from etcdpy.v3.commands import Range
-from etcdpy.v3.errors import RequestError
+from etcdpy.server.v3.commands import Range
+from etcdpy.server.v3.errors import RequestError
 
 from .v3_watches import V3Watches
 

@@ -11,9 +11,9 @@ from random import Random
 from typing import Any
 
 from cluster.state_machine import Position
-from etcdpy.v3.commands import Op
-from etcdpy.v3.errors import RequestError
-from etcdpy.v3.store.watcher import Watcher
+from etcdpy.server.v3.commands import Op
+from etcdpy.server.v3.errors import RequestError
+from etcdpy.server.v3.store.watcher import Watcher
 from raft.messages import Snapshot
 
 RANGES = ((b"a", b""), (b"a", b"c"), (b"\0", b"\0"), (b"\0", b"\0"), (b"c", b"\0"))

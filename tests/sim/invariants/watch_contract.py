@@ -10,8 +10,8 @@ from functools import partial
 from random import Random
 from typing import Any, NamedTuple
 
-from etcdpy.v2.commands import Watch
-from etcdpy.v2.errors import EtcdError
+from etcdpy.server.v2.commands import Watch
+from etcdpy.server.v2.errors import EtcdError
 from tests.support.store_model import plain, replays, wants
 
 from .applied_state_equal import AppliedStateEqual

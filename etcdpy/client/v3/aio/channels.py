@@ -11,6 +11,8 @@ from functools import partial
 from math import inf
 from typing import Final, cast
 
+from etcdpy.base.names.resolver import problem_with
+from etcdpy.base.protocol import methods
 from etcdpy.client.aio.connections import AsyncSource, Connections
 from etcdpy.client.aio.pools import Pool, Pools
 from etcdpy.client.aio.sockets import connect
@@ -22,8 +24,6 @@ from etcdpy.client.http import ConnectionFailed, ConnectionLost, closed_early, t
 from etcdpy.client.sockets import failure_of, is_readable
 from etcdpy.client.tls import without_alpn
 from etcdpy.client.v3.http2 import Http2, Stream
-from etcdpy.names.resolver import problem_with
-from etcdpy.protocol import methods
 
 READ_BYTES: Final = 1 << 18
 """For a plain `Protocol`, asyncio would allocate this much for each read, which costs three system calls."""

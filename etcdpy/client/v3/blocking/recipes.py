@@ -8,6 +8,7 @@ import threading
 from functools import partial
 from typing import Final, Self, TypeVar
 
+from etcdpy.base.daemon_threads import start_thread
 from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.blocking.recipes import Held
 from etcdpy.client.blocking.watch import Watch as Changes
@@ -18,7 +19,6 @@ from etcdpy.client.v3.locks import Lock
 from etcdpy.client.v3.session import Session
 from etcdpy.client.v3.transactions import Comparison
 from etcdpy.client.v3.values import Data, Event, LeaseOrId, Resync, seconds_of
-from etcdpy.daemon_threads import start_thread
 
 Kept = TypeVar("Kept", bound=leases.Lease)
 

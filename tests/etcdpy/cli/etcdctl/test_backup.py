@@ -1,4 +1,4 @@
-"""The output of `backup`. `tests/etcdpy/offline/test_backup.py` checks the copies."""
+"""The output of `backup`. `tests/etcdpy/recovery/test_backup.py` checks the copies."""
 
 from __future__ import annotations
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from etcdpy.base.golang.flags import FlagError
 from etcdpy.cli.etcdctl.command import Flag, Options, Seconds, canonical, read_options
-from etcdpy.golang.flags import FlagError
 
 FLAGS = (
     Flag(("recursive", "r"), bool, ""),

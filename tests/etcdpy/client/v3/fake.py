@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 import ngh2
 
+from etcdpy.base.protocol.framing import MessageReader, prefix
+from etcdpy.base.protocol.methods import METHODS
 from etcdpy.client.v3.codec import decode, encode
-from etcdpy.protocol.framing import MessageReader, prefix
-from etcdpy.protocol.methods import METHODS
 
 BY_PATH = {method.path.encode(): method for method in METHODS}
 HEAD = [(b":status", b"200"), (b"content-type", b"application/grpc")]

@@ -4,10 +4,10 @@ import random
 
 import pytest
 
+from etcdpy.base.protocol import messages
+from etcdpy.base.protocol.methods import METHODS
 from etcdpy.client.v3.codec import Damaged, decode, encode
-from etcdpy.protocol import messages
-from etcdpy.protocol.methods import METHODS
-from etcdpy.v3.grpc import codec as oracle
+from etcdpy.server.v3.grpc import codec as oracle
 from tests.support.random_messages import random_fields
 
 

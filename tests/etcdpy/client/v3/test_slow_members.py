@@ -7,12 +7,12 @@ import ngh2
 import pytest
 
 from etcdpy import __version__
+from etcdpy.base.protocol.methods import RANGE
 from etcdpy.client import search
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.flow import Call, Overdue
 from etcdpy.client.v3 import AsyncClient, Unavailable
 from etcdpy.client.v3.http2 import Http2
-from etcdpy.protocol.methods import RANGE
 from etcdpy.testing.cluster import eventually, reserved_ports
 from tests.etcdpy.client.v3.fake import HEAD, Asked, in_turn
 

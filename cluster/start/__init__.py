@@ -1,0 +1,1 @@
+"""Founds, joins or restarts a member."""

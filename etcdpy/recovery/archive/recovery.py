@@ -1,0 +1,207 @@
+"""Reads an archive as the source of a restore: up to a time, up to a v3 revision, or all of it.
+
+The result is a state that the cluster has had, with a line for each thing that is lost, or a refusal.
+"""
+
+from __future__ import annotations
+
+import gc
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from cluster.storage.failures import DataCorrupt
+from etcdpy.recovery.archive.folder import Survey
+from etcdpy.recovery.archive.histories import describe_gaps
+from etcdpy.recovery.archive.playback import Playback, Stop
+from etcdpy.recovery.archive.segments import End
+from etcdpy.recovery.archive.timeline import Base, Span
+from etcdpy.recovery.archive.trust import Trust
+from etcdpy.recovery.moments import show
+from etcdpy.recovery.snapshot_file import InvalidSnapshot
+from etcdpy.server.etcd_files.snapshot.file import Progress
+from etcdpy.server.member.state_machine import StateMachine
+from etcdpy.server.v2.store.store import RESTORED_INDEX_STEP
+
+
+class Until(NamedTuple):
+    """Has at most one of them. A time includes its changes. A revision includes all up to the next revision."""
+
+    time: int | None = None
+    revision: int | None = None
+
+
+THE_END: Final = Until()
+
+
+def load_archive(
+    folder: Path,
+    until: Until,
+    *,
+    bump_revision: int,
+    progress: Progress,
+    tell: Callable[[str], object],
+    verifies: bool = True,
+) -> StateMachine:
+    """The state with which a new cluster begins. `tell` gets its time, warnings, and what is lost. Without `verifies`,
+    a base that may differ from the cluster's state is used all the same. Raises InvalidSnapshot and OSError."""
+    survey, playback = Survey(folder, verifies=False), None
+    lines: list[str] = []
+    if not survey.damage:
+        with suppress(DataCorrupt):
+            playback = play(survey, until, progress, lines.append, verifies=verifies)
+    if playback is None:  # another base, or the part of a file before its damage, may do
+        survey, lines = Survey(folder, verifies=True, progress=progress), []
+        playback = play(survey, until, progress, lines.append, verifies=verifies)
+    lines += describe_gaps(survey.timelines)
+    for line in (*(f"Warning: a file is damaged or missing: {one}" for one in survey.damage), *lines):
+        tell(line)
+    machine, keys = playback.machine, playback.machine.v3.store.keys
+    tell(
+        f"Used the state of {show(playback.time)}: {len(keys.living)} v3 keys at revision {keys.revision},"
+        f" and v2 index {machine.v2.store.index}."
+    )
+    # Clients may have seen the revisions of an earlier restore. Whole steps keep this equal for copies of other ages.
+    ahead = _highest_revision(survey) - keys.revision
+    skipped = round(ahead / RESTORED_INDEX_STEP) * RESTORED_INDEX_STEP
+    machine.v2.store.index += skipped
+    machine.begin_again(playback.stamp_ns, max(bump_revision, skipped + RESTORED_INDEX_STEP))
+    return machine
+
+
+def _highest_revision(survey: Survey) -> int:
+    """A timeline that is restored alone still counts the others of its archive."""
+    return max(span.last_revision for one in (*survey.timelines, *survey.other_timelines) for span in one.spans)
+
+
+def require_spans(survey: Survey) -> None:
+    """Raises InvalidSnapshot unless the folder has something to restore, and all of it from one backup."""
+    if survey.mix:
+        raise InvalidSnapshot(survey.mix)
+    if not survey.spans:
+        raise _refusal(survey, f"{survey.folder} has no complete backup of `etcdpyctl snapshot follow`")
+
+
+def play(
+    survey: Survey, until: Until, progress: Progress, tell: Callable[[str], object] = bool, *, verifies: bool = True
+) -> Playback:
+    """Replays from the newest base that can be trusted. Raises InvalidSnapshot, DataCorrupt, OSError."""
+    require_spans(survey)
+    span, bases = _starts(survey, until, tell)
+    trust, reasons = Trust(survey, progress), []
+    for base in reversed(bases):
+        replay = partial(_replay, span, base, until, progress)
+        if not (doubt := trust.doubt(base)):
+            playback = replay()
+            if not (doubt := playback.mismatch):
+                return playback
+            del playback
+            gc.collect()  # so that the memory needn't hold two states
+        if not verifies:
+            tell(f"Warning: the restored keys may differ from the cluster's. {base.path} is the base, but {doubt}.")
+            return replay()
+        if trust.is_confirmed(span, base):
+            return replay()
+        reasons.append(f"{base.path}: {doubt}")
+        tell(f"Warning: left out a base that may differ from the cluster's state: {reasons[-1]}")
+    later = [base for base in span.bases if base.raft_index > bases[-1].raft_index and not trust.doubt(base)]
+    offer = f"Restore {show(later[0].time)} or later, or add" if later else "Add"
+    raise _refusal(
+        survey,
+        f"no base is known to have the cluster's state: {reasons[0]}."
+        f" {offer} --skip-hash-check to `snapshot restore` to get that member's keys",
+    )
+
+
+def _starts(survey: Survey, until: Until, tell: Callable[[str], object]) -> tuple[Span, list[Base]]:
+    """The bases from which the log leads to the wanted state. There is at least one."""
+    if until.time is not None:
+        span = _span_with(survey, until.time, "time", show, lambda one: (one.first.time, one.last.time))
+        return span, [base for base in span.bases if base.time <= until.time]
+    if until.revision is not None:
+        span = _span_with(survey, until.revision, "revision", str, _revisions)
+        return span, [base for base in span.bases if base.revision <= until.revision]
+    span = survey.spans[-1]
+    end = show(span.last.time)
+    if not survey.reaches_end:
+        raise _refusal(survey, f"the end of the backup is lost: restore the rest with --until {end}")
+    if survey.lacks_last_files:
+        tell(f"Warning: the end of the backup is lost: it went on, but this copy lacks all changes after {end}.")
+    elif span.segments[-1].end is not End.STOPPED:
+        tell(f"The last log file is still open, so the cluster may have made changes after {end}.")
+    else:  # a copy that ends at an earlier stop has the very files that the folder had then
+        tell(f"The log ends at {end}. If `follow` has run since then, this copy lacks its later files.")
+    return span, span.bases
+
+
+def _revisions(span: Span) -> tuple[int, int]:
+    """The first base may be from a member that differed, so its revision needn't be the lowest."""
+    return min(base.revision for base in span.bases), span.last_revision
+
+
+def _replay(span: Span, base: Base, until: Until, progress: Progress) -> Playback:
+    steps, mismatch = None, ""
+    if until.revision is not None:
+        steps, mismatch = _count_steps(span, base, until.revision, progress)
+        gc.collect()  # frees the state of that playback
+    playback = Playback(span, base, progress)
+    playback.run(until=until.time, steps=steps)
+    playback.mismatch = playback.mismatch or mismatch
+    return playback
+
+
+def _count_steps(span: Span, base: Base, revision: int, progress: Progress) -> tuple[int, str]:
+    """Only applying a command shows whether it makes a revision, so this needs a playback of its own. It goes on to
+    the next recorded revision, and also returns its mismatch."""
+    trial, steps = Playback(span, base, progress), 0
+
+    def count() -> None:
+        nonlocal steps
+        if trial.machine.v3.store.revision <= revision:
+            steps += 1
+        elif trial.compared_revision >= revision:
+            raise Stop
+
+    trial.after_step = count
+    trial.run()
+    reached = trial.machine.v3.store.revision
+    return steps, trial.mismatch or (f"its replay ends at revision {reached}" if reached < revision else "")
+
+
+def trusted_spans(survey: Survey, progress: Progress, tell: Callable[[str], object]) -> list[Span]:
+    """The spans with only the bases that no alarm rules out. A doubted base is worth its replay only if it adds
+    earlier times. Raises InvalidSnapshot, DataCorrupt, OSError."""
+    for line in describe_gaps(survey.timelines):
+        tell(line)
+    trust, spans = Trust(survey, progress), []
+    for span in survey.spans:
+        bases: list[Base] = []
+        for base in span.bases:
+            if not (doubt := trust.doubt(base)) or (not bases and trust.is_confirmed(span, base)):
+                bases.append(base)
+            elif not bases:
+                tell(f"Warning: left out a base that may differ from the cluster's state: {base.path}: {doubt}")
+        if bases:
+            spans.append(span._replace(bases=bases))
+    return spans
+
+
+def _span_with(
+    survey: Survey, wanted: int, kind: str, text: Callable[[int], str], ends: Callable[[Span], tuple[int, int]]
+) -> Span:
+    found = [span for span in survey.spans if ends(span)[0] <= wanted <= ends(span)[1]]
+    if len({span.timeline for span in found}) > 1:
+        choice = ", ".join(str(span.timeline) for span in found)
+        raise _refusal(survey, f"{kind} {text(wanted)} is in several histories: restore one of {choice}")
+    if found:
+        return found[-1]
+    limits = sorted(end for span in survey.spans for end in ends(span))
+    nearest = [end for end in limits if end < wanted][-1:] + [end for end in limits if end > wanted][:1]
+    offer = " and ".join(map(text, nearest))
+    raise _refusal(survey, f"{kind} {text(wanted)} is not in the backup. The nearest that can be restored: {offer}")
+
+
+def _refusal(survey: Survey, text: str) -> InvalidSnapshot:
+    return InvalidSnapshot(f"{text} (damaged: {survey.damage[0]})" if survey.damage else text)

@@ -1,0 +1,89 @@
+"""Appends to a timeline. After any failure, a new `Writer` continues from the files, as after a crash."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from cluster.storage.disk import RealDisk, opened, replace_file
+from etcdpy.recovery.archive.segments import (
+    FINISHED,
+    OPEN,
+    End,
+    Label,
+    Point,
+    Row,
+    beginning,
+    encode,
+    read_label,
+    records,
+)
+
+SEGMENT_BYTES: Final = 64 << 20
+
+
+def create_segment(timeline: Path, number: int, label: Label, point: Point) -> Path:
+    path = timeline / f"{number:010}{OPEN}"
+    replace_file(RealDisk(), str(path), beginning(label, point))
+    return path
+
+
+class Writer:
+    """`point` is durable. All methods raise OSError."""
+
+    def __init__(self, newest: Path, segment_length: int) -> None:
+        """A file is finished when it covers `segment_length` microseconds. Raises DataCorrupt."""
+        self.timeline = newest.parent
+        self.label = read_label(newest)
+        self._segment_length = segment_length
+        self._continue(newest)
+
+    def _continue(self, path: Path) -> None:
+        found = records(path)
+        last = next(found)
+        self._begun = last.point.time
+        for record in found:
+            last = record
+        self.point, self._path, self._size = last.point, path, last.end_offset
+        if path.suffix == OPEN:
+            os.truncate(path, self._size)
+            if last.end is End.CONTINUED:
+                self._roll()
+            elif last.end is End.STOPPED:
+                self._rename()
+
+    def append(self, point: Point, rows: Sequence[Row]) -> None:
+        if self._path.suffix == FINISHED:
+            self._continue(self._create_next())
+        self._write(encode(point, rows))
+        self.point = point
+        if self._size >= SEGMENT_BYTES or point.time - self._begun >= self._segment_length:
+            self._write(encode(point, End.CONTINUED))
+            self._roll()
+
+    def finish(self, end: End) -> None:
+        """`End.CONTINUED` needs a later timeline."""
+        if self._path.suffix == OPEN:
+            self._write(encode(self.point, end))
+            self._rename()
+
+    def _roll(self) -> None:
+        following = self._create_next()  # first, so that no reader takes it for lost
+        self._rename()
+        self._continue(following)
+
+    def _create_next(self) -> Path:
+        return create_segment(self.timeline, int(self._path.stem) + 1, self.label, self.point)
+
+    def _write(self, data: bytes) -> None:
+        disk = RealDisk()
+        with opened(disk, str(self._path)) as handle:  # by its name, so that a deleted file is noticed
+            disk.pwrite(handle, data, self._size)
+            disk.fdatasync(handle)
+        self._size += len(data)
+
+    def _rename(self) -> None:
+        self._path = self._path.rename(self._path.with_suffix(FINISHED))
+        RealDisk().fsync_dir(str(self.timeline))

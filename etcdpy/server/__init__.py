@@ -1,0 +1,1 @@
+"""A member of a cluster: the command `etcdpy`. Begin with `member/`, which puts the other folders together."""

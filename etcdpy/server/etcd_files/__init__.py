@@ -1,0 +1,1 @@
+"""etcd's own file formats, for the move from etcd and back."""

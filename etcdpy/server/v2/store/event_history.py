@@ -1,0 +1,111 @@
+"""The newest events, so that a watch can begin in the past (etcd 3.4, v2store/event_history.go).
+
+Each store index has a slot. The slot is None if watchers must not see the event: a refresh, or a change of members or
+users. The slots are consecutive, so the position of an index is a simple subtraction.
+
+A watch that begins in the past gets the same events as one that was already there, with one exception, as in etcd: if a
+directory is deleted, it also gets this event for a path in it that never existed. `quirks` reproduces two more bugs of
+etcd: recursive watches of parent directories see hidden keys, and the deletion of the directory `/dd` also matches a
+watch of `/ddx`.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from typing import Final, TypeAlias
+
+from etcdpy.server.v2.errors import EVENT_INDEX_CLEARED, EtcdError
+from etcdpy.server.v2.store.event import Event
+
+Slot: TypeAlias = Event | None
+
+ENCODED_EVENTS: Final = 64
+"""An event drops its JSON after so many newer ones, because it can be four times as large as its value. A watcher that
+is further behind encodes it again."""
+
+
+class EventHistory:
+    def __init__(self, capacity: int, quirks: bool = False) -> None:
+        self.last_index = 0
+        self._slots: deque[Slot] = deque(maxlen=capacity)
+        self._quirks = quirks
+        self._capacity = capacity
+        self._value_bytes = 0
+
+    @property
+    def oldest_index(self) -> int:
+        return self.last_index - len(self._slots) + 1
+
+    def append(self, slot: Slot) -> None:
+        """Fills the slot of the next index."""
+        self.last_index += 1
+        slots = self._slots
+        if len(slots) == self._capacity:
+            self._value_bytes -= _value_bytes_of(slots[0])
+        self._value_bytes += _value_bytes_of(slot)
+        slots.append(slot)
+        older = slots[-ENCODED_EVENTS - 1] if len(slots) > ENCODED_EVENTS else None
+        if older is not None:
+            older.rendered = older.chunked = None
+
+    def scan(self, path: str, recursive: bool, since: int) -> Iterator[Event]:
+        """The events for a watch of `path`, beginning with the index `since`.
+
+        Raises EtcdError 401 immediately if the history no longer contains `since`.
+        """
+        oldest = self.oldest_index
+        if since < oldest:
+            cause = f"the requested history has been cleared [{oldest}/{since}]"
+            raise EtcdError(EVENT_INDEX_CLEARED, cause, self.last_index)
+        matches = _matches_as_etcd if self._quirks else _matches
+        count = max(self.last_index - since + 1, 0)  # `since` may be in the future
+        slots = list(islice(reversed(self._slots), count))  # most watches need only a few
+        return (event for event in reversed(slots) if event is not None and matches(event, path, recursive))
+
+    def slots(self) -> Iterator[Slot]:
+        """All slots, with the oldest first."""
+        return iter(self._slots)
+
+    def value_bytes(self) -> int:
+        """The size of all values. It is counted, because it is needed at each tick."""
+        return self._value_bytes
+
+    def load(self, slots: Iterable[Slot], last_index: int) -> None:
+        """Replaces all slots. The last one belongs to `last_index`."""
+        self._slots.clear()
+        self._slots.extend(slots)
+        self._value_bytes = sum([_value_bytes_of(slot) for slot in self._slots])
+        self.last_index = last_index
+
+
+def _value_bytes_of(slot: Slot) -> int:
+    if slot is None:
+        return 0
+    previous = slot.prev_node
+    return len(slot.node.value or "") + (0 if previous is None else len(previous.value or ""))
+
+
+def _matches(event: Event, path: str, recursive: bool) -> bool:
+    key = event.node.key
+    if key == path:
+        return True
+    if recursive and key.startswith(_as_prefix(path)):
+        return "/_" not in key[len(_as_prefix(path)) - 1 :]
+    return _removes_directory(event) and path.startswith(key + "/")
+
+
+def _matches_as_etcd(event: Event, path: str, recursive: bool) -> bool:
+    key = event.node.key
+    if key == path or (recursive and key.startswith(_as_prefix(path))):
+        return True
+    return _removes_directory(event) and path.startswith(key)
+
+
+def _as_prefix(path: str) -> str:
+    return path if path == "/" else path + "/"
+
+
+def _removes_directory(event: Event) -> bool:
+    return event.node.dir and event.action in ("delete", "expire")

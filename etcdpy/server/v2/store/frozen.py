@@ -1,0 +1,86 @@
+"""The store as it was at one moment, for a snapshot or a backup, while the store goes on changing.
+
+The store has no old versions. So before it changes a node or a directory, it shows it to each `FrozenTree`, which keeps
+the first state that it sees. For example, /a/z is deleted while a snapshot is at /a/b. The frozen tree keeps the
+children of /a, with z, and the store goes on with a copy of them. Nodes that are created later are not kept, so the
+memory doesn't grow with the time that a slow backup takes.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator
+from typing import Any, TypeAlias
+
+from etcdpy.server.v2.store.event_history import Slot
+from etcdpy.server.v2.store.key_node import Directory, File, Node
+from etcdpy.server.v2.store.ttl_heap import Deadline
+
+Row: TypeAlias = tuple[int, str, str | None, int, int, int | None]
+"""The number of the parent, the name, the value, the two indexes, and the expiration."""
+
+_Way: TypeAlias = Any
+"""The way to the parent and the name, or None for the root. Whole paths would take quadratic time in a deep tree."""
+
+
+class FrozenTree:
+    def __init__(
+        self,
+        root: Directory,
+        index: int,
+        counters: dict[str, int],
+        stopped_ns: int | None,
+        slots: list[Slot],
+        on_closed: Callable[[FrozenTree], object],
+    ) -> None:
+        self.index = index
+        self.counters = counters
+        self.stopped_ns = stopped_ns
+        self.slots = slots
+        self._root = root
+        self._on_closed = on_closed
+        self._children: dict[Directory, dict[str, Node]] = {}
+        self._nodes: dict[Node, tuple[str | None, int, int | None]] = {}
+
+    def close(self) -> None:
+        self._on_closed(self)
+
+    def keep_children(self, directory: Directory) -> None:
+        if directory.created_index <= self.index and directory not in self._children:
+            self._children[directory] = directory.children
+            directory.children = directory.children.copy()
+
+    def keep_node(self, node: Node) -> None:
+        if node.created_index <= self.index and node not in self._nodes:
+            self._nodes[node] = node.value if isinstance(node, File) else None, node.modified_index, node.expiration_ns
+
+    def rows(self, deadlines: list[Deadline]) -> Iterator[Row]:
+        """Level by level. Directories are numbered in this order, from 0 for the root. Adds the deadline of each node
+        that has one to the list."""
+        pending: deque[tuple[Directory, _Way]] = deque([(self._root, None)])
+        number = 0
+        while pending:
+            directory, way = pending.popleft()
+            path: str | None = None
+            for name, node in self._children.get(directory, directory.children).items():
+                value: str | None = None
+                if isinstance(node, File):
+                    value = node.value
+                else:
+                    pending.append((node, (way, name)))
+                modified_index, expiration_ns = node.modified_index, node.expiration_ns
+                if node in self._nodes:
+                    value, modified_index, expiration_ns = self._nodes[node]
+                if expiration_ns is not None:
+                    path = _path(way) if path is None else path
+                    deadlines.append((expiration_ns, node.created_index, f"{path}/{name}"))
+                yield number, name, value, node.created_index, modified_index, expiration_ns
+            number += 1
+
+
+def _path(way: _Way) -> str:
+    names: list[str] = []
+    while way is not None:
+        way, name = way
+        names.append("/" + name)
+    return "".join(reversed(names))

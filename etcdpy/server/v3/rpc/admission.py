@@ -1,0 +1,77 @@
+"""Decides whether a call may begin (etcd 3.5, v3rpc/interceptor.go).
+
+The order is: the cluster's version, the rule for learners, `hasleader`, the method's `freshness`, and the user. So a
+member that is behind doesn't decide by users and roles that have changed since.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from etcdpy.base.protocol.freshness import LINEARIZABLE, OPTIONAL, SERIALIZABLE
+from etcdpy.base.protocol.methods import Method, Who
+from etcdpy.server.v3.errors import LEARNER_REFUSES, NO_LEADER, UNAVAILABLE, ErrorKind, RequestError
+from etcdpy.server.v3.rpc.access import Access
+from etcdpy.server.v3.rpc.call import Call
+from etcdpy.server.v3.service import Service
+
+STOPPED: Final = ErrorKind(UNAVAILABLE, "etcdserver: server stopped")
+
+
+class Admission:
+    """After `is_stopped` is set, nothing begins that may last."""
+
+    def __init__(self, service: Service, access: Access) -> None:
+        self._service = service
+        self._access = access
+        self.is_stopped = False
+
+    def has_leader(self) -> bool:
+        return self._service.cluster.node.status.lead != 0
+
+    def refusal(self, call: Call, on_learners: bool) -> RequestError | None:
+        """The steps that need no waiting. Requests for keys take the others in `kv.py`."""
+        if not on_learners and self._service.is_learner:
+            return RequestError(LEARNER_REFUSES)
+        if call.requires_leader and not self.has_leader():
+            return RequestError(NO_LEADER)
+        return None
+
+    def admit_at_once(self, method: Method, call: Call) -> Call | None:
+        """For a stream. None if `admit` may have to wait, or would refuse the call."""
+        access = self._access
+        is_fresh = access.policy.has_caught_up and method.freshness.wanted <= SERIALIZABLE.wanted
+        if self.is_stopped or not is_fresh or not self._service.is_capable or self.refusal(call, method.on_learners):
+            return None
+        if access.shuts_out(call) or (call.token is not None and not access.name_of(call)):
+            return None
+        call = access.lasting(call)
+        try:
+            access.authorize(method.who, call)
+        except RequestError:
+            return None
+        return call
+
+    async def admit(self, method: Method, call: Call) -> Call:
+        """Returns the call for the service, which must begin at once. Raises RequestError."""
+        verified = await self.prepare(method, call, False)
+        self._access.authorize(method.who, verified)
+        return verified
+
+    async def prepare(self, method: Method, call: Call, is_linearizable: bool) -> Call:
+        """All steps but the last."""
+        access, may_last = self._access, method.waits or method.streams_responses
+        if self.is_stopped and may_last:
+            raise RequestError(STOPPED)
+        if method.needs_version:
+            await self._service.check_version()
+        refusal = self.refusal(call, method.on_learners)
+        if refusal is not None:
+            raise refusal
+        freshness = LINEARIZABLE if is_linearizable else method.freshness
+        await access.catch_up(freshness, call)
+        if freshness.wanted < LINEARIZABLE.wanted and call.token is not None and not access.name_of(call):
+            await access.catch_up(OPTIONAL, call)
+        if method.who is not Who.ANYONE:
+            call = await access.verified(call)
+        return access.lasting(call) if may_last else call

@@ -1,0 +1,258 @@
+"""The only way from a transport to a service. Admission (`admission.py`), the audit log and the counters are here, once
+for all transports (etcd 3.5, v3rpc/interceptor.go)."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from time import perf_counter
+from typing import Any, TypeAlias
+
+from cluster.errors import without_frames
+from etcdpy.base.moved import logger_name
+from etcdpy.base.protocol import methods
+from etcdpy.base.protocol.kinds import Fields
+from etcdpy.base.protocol.methods import Method, Who
+from etcdpy.server.process.scheduler import TASK_SECONDS
+from etcdpy.server.process.work import Work
+from etcdpy.server.v3.commands import Operation
+from etcdpy.server.v3.errors import ONLY_V2_ROOT, RequestError
+from etcdpy.server.v3.rpc.access import Access
+from etcdpy.server.v3.rpc.admission import STOPPED, Admission
+from etcdpy.server.v3.rpc.audit import Audit
+from etcdpy.server.v3.rpc.call import Call, Session, Sink
+from etcdpy.server.v3.rpc.counters import CANCELED, OK, SLOW_SECONDS, Counters, MethodCounters
+from etcdpy.server.v3.rpc.kv import Done, KeyRequest, Keys, is_read
+from etcdpy.server.v3.rpc.kv_requests import KEY_METHODS, command_of
+from etcdpy.server.v3.rpc.streams import INTERNAL_ERROR, Opener, Streams
+from etcdpy.server.v3.service import Service
+
+log = logging.getLogger(logger_name(__name__))
+
+Handler: TypeAlias = Callable[[Fields, Call], Awaitable[Fields]]
+"""Executes an admitted request. Raises RequestError."""
+
+
+class Dispatch:
+    def __init__(
+        self,
+        service: Service,
+        access: Access,
+        keys: Keys,
+        handlers: Mapping[Method, Handler],
+        openers: Mapping[Method, Opener],
+        audit: Audit | None,
+        election_seconds: float,
+    ) -> None:
+        """`handlers` are for unary methods, and `openers` for streams."""
+        self._service = service
+        self.node = service.cluster.node
+        self._access = access
+        self._admission = Admission(service, access)
+        self._keys = keys
+        self._handlers = handlers
+        self._openers = openers
+        self._audit = audit
+        self._streams = Streams(self._admission.has_leader, election_seconds)
+        self._tasks: dict[asyncio.Task[Any], Work] = {}
+        self._waiting: dict[asyncio.Task[Any], _UnaryCall] = {}  # those that wait as a lock does
+        self.counters = Counters()
+
+    def header(self, revision: int = 0) -> Fields:
+        return self._service.header(revision)
+
+    def kv(self, method: Method, command: Operation, serializable: bool, call: Call, done: Done) -> None:
+        """Executes a request for keys. Calls `done` once, now or later, with the store's result or a RequestError."""
+        request = _KeyCall(self._keys, command, serializable, call, done, self.counters, method)
+        if not self._service.is_capable or (self._audit is not None and not request.reads):
+            self._start(self._kv_in_task(method, command, serializable, call, request.end), call)
+            return
+        refusal = self._admission.refusal(call, serializable and method is methods.RANGE)
+        if refusal is None:
+            self._keys.attempt(request)
+        else:
+            request.end(refusal)
+
+    def unary(self, method: Method, request: Fields, call: Call, done: Done) -> None:
+        """Calls `done` once, with the response or a RequestError. For the `KEY_METHODS`, the response is the store's
+        result. If the call's work ends before, `done` may not be called. Only an admitted change goes on then,
+        for the audit log."""
+        if method in KEY_METHODS:
+            try:
+                command, serializable = command_of(method, request)
+            except RequestError as refusal:
+                self.refused(method, refusal.kind.code)
+                done(without_frames(refusal))
+            else:
+                self.kv(method, command, serializable, call, done)
+            return
+        unary = _UnaryCall(method, request, call, done, self.counters, self._admission)
+        task = unary.task = self._start(self._unary_in_task(method, request, call, unary), call)
+        if method.waits:
+            self._waiting[task] = unary
+            task.add_done_callback(self._waiting.pop)
+            call.work.make_endless()
+        task.add_done_callback(unary.finish)
+        call.work.cancel_at_end(unary)
+
+    def open(self, method: Method, call: Call, sink: Sink) -> Session:
+        """Begins a stream. The transport must close the session in the end. The gateway passes all requests of a body
+        at once, so it needs the task that delivers them in steps."""
+        call.work.renews_leases = method is methods.LEASE_KEEP_ALIVE
+        stream = self._streams.open(call, sink, self.counters.methods[method])
+        admitted = None if call.is_gateway else self._admission.admit_at_once(method, call)
+        if admitted is not None:
+            stream.begin(admitted, self._openers[method])
+        else:
+            call.work.share.charge(TASK_SECONDS)
+            stream.begin_later(partial(self._admission.admit, method, call), self._openers[method])
+        return stream
+
+    def refused(self, method: Method, code: int) -> None:
+        """Counts a call that the transport has refused, because of its size or its encoding."""
+        counters = self.counters.methods[method]
+        counters.started += 1
+        counters.finished(code, 0.0)
+
+    def refuse_early(self, method: Method, call: Call) -> None:
+        """Raises RequestError if the client has no chance, so that the transport need not read its request."""
+        is_anonymous = call.token is None and call.common_name is None
+        if is_anonymous and method.who is not Who.ANYONE and self._audit is None and self._access.is_restricted():
+            raise RequestError(ONLY_V2_ROOT)
+
+    def stop(self, keeps_renewals: bool = False) -> None:
+        """Ends all streams and all calls that wait, so that their clients go to another member."""
+        self._admission.is_stopped = True
+        self._streams.finish_all(RequestError(STOPPED), keeps_renewals)
+        for unary in list(self._waiting.values()):
+            unary.work.is_endless = False  # so the stop waits for its error
+            unary.cancel()
+
+    def open_calls(self) -> list[Work]:
+        """Those with a task, which may outlast its connection: that of a lock takes its key out of the queue after the
+        client has left."""
+        return list(self._tasks.values())
+
+    # Calls with a task
+
+    def _start(self, coroutine: Any, call: Call) -> asyncio.Task[Any]:
+        call.work.share.charge(TASK_SECONDS)
+        task: asyncio.Task[Any] = asyncio.get_running_loop().create_task(coroutine)
+        self._tasks[task] = call.work
+        task.add_done_callback(self._tasks.pop)
+        return task
+
+    async def _kv_in_task(self, method: Method, command: Operation, serializable: bool, call: Call, done: Done) -> None:
+        """For the audit log, which needs the user's name before the change, and for the moments after a start."""
+        try:
+            await self._service.check_version()
+            refusal = self._admission.refusal(call, serializable and method is methods.RANGE)
+            if refusal is not None:
+                raise refusal
+            user = self._access.name_of(await self._access.verified(call))
+        except RequestError as error:
+            done(without_frames(error))
+            return
+
+        def finish(result: Any) -> None:
+            if not is_read(command):
+                self._add_to_audit_log(method, command, result, user, call)
+            done(result)
+
+        self._keys.execute(command, serializable, call, finish)
+
+    async def _unary_in_task(
+        self, method: Method, request: Fields, call: Call, unary: _UnaryCall
+    ) -> Fields | RequestError:
+        user = ""
+        result: Fields | RequestError
+        try:
+            verified = await self._admission.prepare(method, call, bool(request.get("linearizable")))
+            if method.changes and not method.waits:
+                unary.task = None
+            user = self._access.name_of(verified)  # first, because the change may end the token
+            self._access.authorize(method.who, verified)
+            result = await self._handlers[method](request, verified)
+        except RequestError as refusal:
+            result = without_frames(refusal)
+        except Exception:
+            log.exception("unhandled exception in a request", extra={"fields": {"method": method.path}})
+            result = RequestError(INTERNAL_ERROR)
+        if method.changes and (method is not methods.ALARM or request.get("action")):
+            self._add_to_audit_log(method, request, result, user, call)
+        return result
+
+    def _add_to_audit_log(self, method: Method, request: Any, result: Any, user: str, call: Call) -> None:
+        if self._audit is None:
+            return
+        if isinstance(result, RequestError):
+            self._audit.failed(method, request, result, user, call.address)
+        else:
+            self._audit.changed(method, request, result, user, call.address)
+
+
+class _UnaryCall:
+    """A request with a task, which is counted. The end of the call cancels `task`, unless that is None by then."""
+
+    def __init__(
+        self, method: Method, request: Fields, call: Call, done: Done, counters: Counters, admission: Admission
+    ) -> None:
+        self.task: asyncio.Task[Any] | None = None
+        self._method, self._request, self.work, self._done = method, request, call.work, done
+        self._all, self._own, self._admission = counters, counters.methods[method], admission
+        self._own.started += 1
+        self._begun: float = perf_counter()
+
+    def finish(self, task: asyncio.Task[Any]) -> None:
+        seconds: float = perf_counter() - self._begun
+        if task.cancelled() and not self._admission.is_stopped:
+            self._own.finished(CANCELED, seconds)
+            return
+        result = RequestError(STOPPED) if task.cancelled() else task.result()
+        self._own.finished(result.kind.code if isinstance(result, RequestError) else OK, seconds)
+        if seconds > SLOW_SECONDS and not self._method.waits:
+            self._all.add_slow(seconds, self._method, self._request, result, self.work.share)
+        if self._method.waits:
+            self.work.is_endless = False  # a stop must not cut off the news that the client has the lock
+        self._done(result)
+
+    def cancel(self) -> None:
+        """Only the first call has an effect: a second cancellation would keep a lock from deleting its key."""
+        task, self.task = self.task, None
+        if task is not None:
+            task.cancel()
+
+
+class _KeyCall(KeyRequest):
+    """A client's request for keys, which is counted."""
+
+    def __init__(
+        self,
+        keys: Keys,
+        command: Operation,
+        serializable: bool,
+        call: Call,
+        done: Done,
+        counters: Counters,
+        method: Method,
+    ) -> None:
+        super().__init__(keys, command, serializable, call, done)
+        own: MethodCounters = counters.methods[method]
+        own.started += 1
+        self._all = counters
+        self._own = own
+        self._method = method
+        self._begun: float = perf_counter()
+
+    def end(self, result: Any) -> None:
+        seconds: float = perf_counter() - self._begun
+        if isinstance(result, RequestError):
+            self._own.finished(result.kind.code, seconds)
+        else:
+            self._own.finished(OK, seconds)
+            (self._all.reads if self.reads else self._all.writes).observe(seconds)
+        if seconds > SLOW_SECONDS:
+            self._all.add_slow(seconds, self._method, self.command, result, self.share)
+        self._done(result)

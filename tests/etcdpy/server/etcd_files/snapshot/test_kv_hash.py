@@ -1,0 +1,37 @@
+"""Members agree on etcd's hash, whenever they have loaded a snapshot. tests/programs compares it with etcd."""
+
+from random import Random
+
+import pytest
+
+from cluster.members.cluster_version import Version
+from etcdpy.server.etcd_files.snapshot.kv_hash import kv_hash
+from etcdpy.server.snapshot_rows import unpacked
+from etcdpy.server.v3.commands import Compact, Put, Txn
+from etcdpy.server.v3.state_machine import VersionedStateMachine
+
+
+def hash_of(machine):
+    steps = kv_hash(machine.store.keys, machine.store.revision)
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        return end.value
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_members_agree_before_and_after_an_upgrade(seed):
+    dice, members = Random(seed), [VersionedStateMachine() for _ in range(3)]
+    for version, longest_row in ((Version(0, 4), 6), (Version(0, 5), 7)):
+        for step in range(1, 20):
+            puts = [Put(b"%d" % key) for key in dice.sample(range(60), 4)]
+            command = Txn((), puts, ()) if step % 5 else Compact(members[0].store.revision - dice.randrange(2))
+            for member in members:
+                member.term_began(version)
+                member.apply_one(command, 0)
+            restarted = dice.choice(members[1:])
+            restarted.load_store(list(restarted.dump_store()))
+            assert len({(hash_of(member), b"".join(member.dump_store())) for member in members}) == 1
+        rows = [row for row in unpacked(members[0].dump_store()) if isinstance(row, tuple)]
+        assert max(map(len, rows)) == longest_row, "version 0.4 can read only six fields"

@@ -1,0 +1,41 @@
+"""The file of the audit log. `tests/etcdpy/server/v2/api/test_audit.py` tests its content."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from etcdpy.server.process.audit_log import AuditLog
+
+
+def test_a_restart_keeps_the_earlier_lines(tmp_path: Path) -> None:
+    path = tmp_path / "audit"
+    for index in (1, 2):
+        with contextlib.closing(AuditLog(str(path))) as audit:
+            audit.add("root", "1.1.1.1", "set", "/a", index)
+    assert [json.loads(line)["index"] for line in path.read_text().splitlines()] == [1, 2]
+
+
+def test_the_time_of_a_line_has_the_form_of_rfc_3339(tmp_path: Path) -> None:
+    with contextlib.closing(AuditLog(str(tmp_path / "audit"))) as audit:
+        audit.add("ann", "127.0.0.1", "set", "/a", 1)
+    assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", json.loads((tmp_path / "audit").read_text())["time"])
+
+
+def test_a_removed_directory_costs_only_the_lines_until_it_is_back(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    path = tmp_path / "logs" / "audit"
+    path.parent.mkdir()
+    with contextlib.closing(AuditLog(str(path))) as audit:
+        shutil.rmtree(path.parent)
+        audit.add("root", "1.1.1.1", "set", "/a", 1)
+        path.parent.mkdir()
+        audit.add("root", "1.1.1.1", "set", "/a", 2)
+    assert json.loads(path.read_text())["index"] == 2
+    assert caplog.messages == ["a line is missing in the audit log"]

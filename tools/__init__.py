@@ -1,0 +1,1 @@
+"""The scripts that build etcdpy. They are not installed."""
