@@ -13,7 +13,7 @@ from typing import Any, Final, Protocol
 
 from cluster.errors import without_frames
 from cluster.members.membership import Member, Membership
-from cluster.process.log_once import LogOnce
+from cluster.process.log_limit import HOUR_SECONDS, LogLimit
 from cluster.process.logs import get_logger
 from cluster.tls.certificate import Certificate
 from cluster.transport.dial import DialError, Dialler
@@ -84,7 +84,7 @@ class Transport:
         self._receiving: tuple[asyncio.Task[Any], ContestedBody] | None = None
         self._listener: TransportListener
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._refusals = LogOnce(MAX_REFUSED_LOGGED)
+        self._refusals = LogLimit(HOUR_SECONDS, MAX_REFUSED_LOGGED)
         self._strangers = Strangers(dialler, self.ask_members)
 
     # Members

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import logging
-import time
 from typing import Final
+
+from cluster.process.log_limit import LogLimit
 
 log = logging.getLogger(__name__)
 
@@ -15,14 +16,14 @@ class Problem:
     def __init__(self, what: str, solved: str = "") -> None:
         self._what = what
         self._solved = solved
-        self._logged_at: float | None = None
+        self._limit: LogLimit | None = None  # only while the problem lasts
 
     def report(self, reason: object) -> None:
-        if self._logged_at is None or time.monotonic() - self._logged_at > REMIND_SECONDS:
-            self._logged_at = time.monotonic()
+        self._limit = self._limit or LogLimit(REMIND_SECONDS)
+        if self._limit.passes():
             log.warning("%s: %s", self._what, reason)
 
     def clear(self) -> None:
-        if self._logged_at is not None and self._solved:
+        if self._limit is not None and self._solved:
             log.info("%s", self._solved)
-        self._logged_at = None
+        self._limit = None

@@ -34,7 +34,7 @@ MOVED = {
     "cluster.upgrade": "cluster.member_changes.upgrade",
     "cluster.first_state": "cluster.members.first_state",
     "cluster.forked": "cluster.process.forked",
-    "cluster.log_once": "cluster.process.log_once",
+    "cluster.log_once": "cluster.process.log_limit",
     "cluster.logs": "cluster.process.logs",
     "cluster.runtime": "cluster.process.runtime",
     "cluster.system": "cluster.process.system",

@@ -10,8 +10,8 @@ import sys
 from collections.abc import Callable
 from typing import Final
 
+from cluster.process.log_limit import LogLimit
 from etcdpy.base.moved import logger_name
-from etcdpy.server.process.limited_warnings import LogLimit
 from etcdpy.server.process.memory_limit import MemoryLimit
 
 log = logging.getLogger(logger_name(__name__))

@@ -7,7 +7,7 @@ import logging
 import time
 from typing import Any, Final, NamedTuple
 
-from cluster.process.log_once import LogOnce
+from cluster.process.log_limit import HOUR_SECONDS, LogLimit
 from etcdpy.base.moved import logger_name
 from etcdpy.base.protocol.framing import TRAFFIC
 from etcdpy.base.protocol.status import DEADLINE_EXCEEDED, UNAVAILABLE, Headers, StatusError
@@ -73,7 +73,7 @@ class Shared:
         self.flusher = Flusher()
         self.connections: set[Connection] = set()
         self._ticking: dict[Connection, None] = {}
-        self._warnings = LogOnce(MAX_WARNINGS)
+        self._warnings = LogLimit(HOUR_SECONDS, MAX_WARNINGS)
 
     def tick_later(self, connection: Connection) -> None:
         if not self._ticking:

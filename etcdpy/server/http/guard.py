@@ -22,8 +22,9 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
+from cluster.process.log_limit import LogLimit
 from etcdpy.base.moved import logger_name
-from etcdpy.server.process.limited_warnings import REPEAT_SECONDS, LogLimit
+from etcdpy.server.process.limited_warnings import REPEAT_SECONDS
 from etcdpy.server.process.record import REFUSALS
 from etcdpy.server.process.scheduler import Share
 

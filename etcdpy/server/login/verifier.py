@@ -14,13 +14,13 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
-import math
 import secrets
 from collections.abc import Awaitable, Callable
 from enum import Enum
 from functools import partial
 from typing import Final, NamedTuple
 
+from cluster.process.log_limit import LogLimit
 from etcdpy.base.moved import logger_name
 from etcdpy.server.login.credentials import Client, Credentials, Login, parse_basic, wake
 from etcdpy.server.login.passwords import LIMITED, Busy, Passwords
@@ -67,7 +67,7 @@ class Verifier:
         self._passwords = passwords
         self._rate_limit = rate_limit
         self._waiting_line = WaitingLine(rate_limit, sleep)
-        self._silent_until = -math.inf
+        self._log_limit = LogLimit(LOG_PAUSE_SECONDS, clock=rate_limit.clock)
         self._key = secrets.token_bytes(32)
         self._results: dict[bytes, _Result] = {}
         self._checking: dict[bytes, list[tuple[Client | None, OnUser]]] = {}
@@ -139,9 +139,7 @@ class Verifier:
             on_user(result.user if result.is_right and result.password_hash == self._hash_of(result.user) else None)
 
     def _warn(self, message: str, address: str) -> None:
-        now = self._rate_limit.clock()
-        if now >= self._silent_until:
-            self._silent_until = now + LOG_PAUSE_SECONDS
+        if self._log_limit.passes():
             log.warning(message, extra={"fields": {"address": address}})
 
     async def _compare(self, digest: bytes, login: Login, address: str) -> _Result:

@@ -11,8 +11,9 @@ from __future__ import annotations
 import logging
 from typing import Any, Final
 
+from cluster.process.log_limit import LogLimit
 from etcdpy.base.moved import logger_name
-from etcdpy.server.process.limited_warnings import REPEAT_SECONDS, LogLimit
+from etcdpy.server.process.limited_warnings import REPEAT_SECONDS
 from etcdpy.server.v3.store.leases import GRANTED, LOADED, Lease
 
 log = logging.getLogger(logger_name(__name__))

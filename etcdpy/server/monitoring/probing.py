@@ -12,13 +12,13 @@ from datetime import UTC, datetime
 from typing import Final
 
 from cluster.members.membership import Member
+from cluster.process.log_limit import LogLimit
 from cluster.transport.dial import Answer, Ask, DialError
 from etcdpy.base.moved import logger_name
 from etcdpy.server.cluster_service import ClusterService
 from etcdpy.server.histogram import NETWORK_BUCKETS, Histogram
 from etcdpy.server.http.request import Request
 from etcdpy.server.http.responses import Response, json_response
-from etcdpy.server.process.limited_warnings import LogLimit
 
 log = logging.getLogger(logger_name(__name__))
 

@@ -12,8 +12,8 @@ from io import TextIOWrapper
 from logging.handlers import WatchedFileHandler
 from typing import Final
 
+from cluster.process.log_limit import LogLimit
 from etcdpy.base.moved import logger_name
-from etcdpy.server.process.limited_warnings import LogLimit
 
 log = logging.getLogger(logger_name(__name__))
 

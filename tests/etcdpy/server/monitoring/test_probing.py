@@ -32,7 +32,7 @@ def answer(their_time: float, seconds: float) -> Answer:
 def test_a_clock_that_differs_gives_one_warning_with_numbers(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("etcdpy.server.process.limited_warnings.time", Mock(monotonic=count(step=600).__next__))
+    monkeypatch.setattr("cluster.process.log_limit.time", Mock(monotonic=count(step=600).__next__))
     probes = PeerProbes()
     probes.add(0xAB, answer(NOW + 0.5, seconds=1.0), NOW + 1)
     assert probes.clock_differences == {0xAB: pytest.approx(0.0)}
