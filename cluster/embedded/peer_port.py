@@ -14,6 +14,7 @@ from cluster.members.json_form import for_peers
 from cluster.members.membership import Membership
 from cluster.process.logs import get_logger
 from cluster.tls.contexts import HANDSHAKE_SECONDS, Tls
+from cluster.tls.listener import ListenerContext
 from cluster.transport.handler import peer_handler
 from cluster.transport.transport import Transport
 from etcdpy.base.names.aio import patiently
@@ -73,7 +74,7 @@ class PeerPort:
             tls.guard(self._http) if tls else self._http,
             await patiently(lambda: known_addresses(host_of(parts))),
             parts.port or 0,
-            ssl=tls.listening if tls else None,
+            ssl=ListenerContext(tls) if tls else None,
             ssl_handshake_timeout=HANDSHAKE_SECONDS if tls else None,
             start_serving=False,
         )

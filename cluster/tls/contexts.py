@@ -1,6 +1,6 @@
 """TLS contexts for servers and clients. They reload their files when these change.
 
-Besides OpenSSL's checks of a certificate, this module checks the CRL, the allowed names, and the age of resumed
+Besides OpenSSL's checks of a certificate, this module checks the CRL, the allowed names, and the expiry of resumed
 sessions.
 
 Before every handshake, a `stat` of each file shows whether it has changed. New handshakes then use the new files, and
@@ -94,14 +94,12 @@ def allowed_names(text: str) -> frozenset[str]:
 
 
 class Loaded(NamedTuple):
-    """The loaded files. `trust` has the authorities that are not revoked. `expiries` has the first expiry in each file
-    of certificates, in seconds since the Unix epoch. `revoked` has the other certificates of the CA file. `calling` is
-    the certificate of outgoing connections."""
+    """The loaded files. `expiries` has the first expiry in each file of certificates, in seconds since the Unix epoch.
+    `revoked` has the revoked certificates of the CA file. `calling` is the certificate of outgoing connections."""
 
     server: ssl.SSLContext
     client: ssl.SSLContext
     revocations: Revocations
-    trust: frozenset[x509.Certificate]
     expiries: dict[str, float]
     revoked: frozenset[x509.Certificate] = frozenset()
     calling: x509.Certificate | None = None
@@ -124,7 +122,7 @@ def load(config: TlsConfig) -> Loaded:
     revoked = revocations.among(authorities)
     expiries = {path: min(each.not_valid_after_utc.timestamp() for each in found) for path, found in read.items()}
     calling = read[config.client_cert_file or config.cert_file][0]
-    return Loaded(server, client, revocations, authorities - revoked, expiries, revoked, calling)
+    return Loaded(server, client, revocations, expiries, revoked, calling)
 
 
 def _context(config: TlsConfig, protocol: int, verify: bool) -> ssl.SSLContext:
@@ -195,21 +193,10 @@ class Tls:
         self._wall = wall
         self._seen = _signatures(config.files)
         self._loaded = load(config)
-        self._trusted_since = 0.0
         self.refusals = RefusalLog(MAX_REFUSED_LOGGED)
-        self._listening = load(config).server
-        self._listening.sni_callback = self._begin_handshake
-
-    @property
-    def listening(self) -> ssl.SSLContext:
-        """The context for a listener. Each handshake uses the newest files, but keeps the `verify_flags` that this
-        context has now."""
-        self.refresh()
-        return self._listening
 
     def accepting(self) -> ssl.SSLContext:
-        """The context for one incoming connection. Unlike `listening`, it runs no Python during the handshake, so
-        another thread can do that."""
+        """The context for one incoming connection."""
         self.refresh()
         return self._loaded.server
 
@@ -242,15 +229,11 @@ class Tls:
                 "changed TLS files are invalid, the old ones stay in use", extra={"fields": {"reason": str(error)}}
             )
             return
-        if loaded.trust != self._loaded.trust:
-            self._trusted_since = self._wall()
         self._loaded = loaded
-        self._listening.verify_flags = loaded.server.verify_flags
         log.info("TLS files reloaded", extra={"fields": {"cert_file": self.config.cert_file}})
 
     def guard(self, protocol: ProtocolFactory) -> ProtocolFactory:
-        """A protocol factory for `create_server`, used with `listening`. It creates `protocol` only after all
-        checks."""
+        """A protocol factory for `create_server`, which creates `protocol` only after all checks."""
         return lambda: _Guard(self._accepts, protocol)
 
     def check_server(self, connection: ssl.SSLObject) -> str | None:
@@ -297,17 +280,11 @@ class Tls:
         return "certificate revoked" if is_revoked else None
 
     def _check_session(self, connection: ssl.SSLObject, certificate: Certificate) -> str | None:
-        """Repeats the checks that OpenSSL skips for a resumed session, in case its cache could not be disabled."""
+        """Checks the expiry, which OpenSSL skips for a resumed session. Such sessions exist in a Python that can't
+        disable the cache. None outlives a change of the files, because the new context has an empty cache."""
         if not connection.session_reused:
             return None
-        # In Python 3.11, each read of `session` leaks a copy of it, with the client's certificate: 5 KB or more.
-        if self._trusted_since and (session := connection.session) and session.time <= self._trusted_since:
-            return "session from before the authorities changed"
         return "certificate expired" if expires_at(certificate) < self._wall() else None
-
-    def _begin_handshake(self, connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
-        self.refresh()
-        connection.context = self._loaded.server
 
     def _accepts(self, transport: asyncio.BaseTransport) -> bool:
         reason = self.check_client(transport.get_extra_info("ssl_object"), transport.get_extra_info("peercert"))

@@ -17,6 +17,7 @@ import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from cluster.tls.contexts import Tls, TlsConfig, TlsError, load
+from cluster.tls.listener import ListenerContext
 from tests.cluster.transport.transport_harness import LOOPS, run_on, turns
 from tests.support.certificates import SERVER, Authority, Issued
 from tests.support.handshake import handshake
@@ -63,7 +64,7 @@ class Listener:
         self._server = await asyncio.get_running_loop().create_server(
             self._tls.guard(self.protocol),
             "127.0.0.1",
-            ssl=self._tls.listening,
+            ssl=ListenerContext(self._tls),
             ssl_handshake_timeout=self._seconds,
             ssl_shutdown_timeout=1,
         )
@@ -288,9 +289,8 @@ def test_the_server_rejects_old_tls_versions(loop: str, version: ssl.TLSVersion,
 
     async def test(listener: Listener) -> None:
         assert not await listener.admits(context)
-        tls.listening.minimum_version = version
-        for server in (tls.listening, tls._loaded.server):
-            server.set_ciphers("ALL:@SECLEVEL=0")
+        tls.accepting().minimum_version = version
+        tls.accepting().set_ciphers("ALL:@SECLEVEL=0")
         assert await listener.admits(context), "it was refused for another reason"
 
     run(loop, tls, test)
@@ -577,7 +577,7 @@ def test_an_ended_connection_leaves_no_session_in_openssl(loop: str, verify_clie
             assert await Resuming(listener.port, context).admitted()
 
     run(loop, tls, test)
-    assert tls.listening.session_stats()["number"] == 0
+    assert tls.accepting().session_stats()["number"] == 0
 
 
 @pytest.fixture
@@ -786,7 +786,7 @@ def test_the_contexts_check_what_the_configuration_asks_for(tmp_path: Path) -> N
     assert (strict.client.check_hostname, strict.server.check_hostname, strict.server.num_tickets) == (True, False, 0)
     assert strict.server.options & strict.client.options & ssl.OP_NO_RENEGOTIATION
     lax = Tls(TlsConfig(*issued.files, verify_servers=False))
-    assert lax.listening.num_tickets > 0
+    assert lax.accepting().num_tickets > 0
     assert lax.check_server(Mock(**{"getpeercert.return_value": {}})) is None
 
 
@@ -801,14 +801,17 @@ def test_a_missing_file_is_reported_in_plain_words(tmp_path: Path) -> None:
         load(TlsConfig(str(tmp_path / "missing"), str(tmp_path / "missing")))
 
 
-def test_only_a_resumed_session_from_the_second_of_a_change_of_authorities_is_rejected(tmp_path: Path) -> None:
+@pytest.mark.usefixtures("session_cache")
+def test_no_session_is_resumed_after_a_change_of_authorities(loop: str, tmp_path: Path) -> None:
     authority = Authority(tmp_path)
-    tls = Tls(authority.tls_config(authority.issue("server")), wall=lambda: 7.0)
-    authority.path.write_bytes(authority.pem + Authority(tmp_path, "new").pem)
-    tls.refresh()
-    connection = Mock(session=Mock(time=7), **{"getpeercert.return_value": {"subject": ()}})
-    for connection.session_reused, reason in ((False, None), (True, "session from before the authorities changed")):
-        assert tls.check_client(connection) == reason
+
+    async def test(listener: Listener) -> None:
+        resuming = Resuming(listener.port, client(authority, authority.issue("user")))
+        assert [(await resuming.admitted(), resuming.resumed) for _ in range(2)] == [(True, False), (True, True)]
+        authority.path.write_bytes(authority.pem + Authority(tmp_path, "new").pem)
+        assert (await resuming.admitted(), resuming.resumed) == (True, False)
+
+    run(loop, Tls(authority.tls_config(authority.issue("server"))), test)
 
 
 def test_an_accepted_client_is_not_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

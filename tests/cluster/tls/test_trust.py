@@ -20,7 +20,7 @@ def like_go(config):
 def refusal(client, tls):
     """Why the listener refuses the client, or None."""
     try:
-        return tls.check_client(handshake(client, tls.listening).server)
+        return tls.check_client(handshake(client, tls.accepting()).server)
     except ssl.SSLError as error:
         return str(error)
 
@@ -28,7 +28,7 @@ def refusal(client, tls):
 def connects(client, issued, check=lambda connection: None, host="127.0.0.1"):
     try:
         return (
-            check(handshake(client, like_go(TlsConfig(*issued.files, verify_servers=False)).listening, host).client)
+            check(handshake(client, like_go(TlsConfig(*issued.files, verify_servers=False)).accepting(), host).client)
             is None
         )
     except ssl.SSLCertVerificationError:

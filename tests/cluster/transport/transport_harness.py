@@ -15,6 +15,7 @@ import uvloop
 from aiohttp import web
 
 from cluster.tls.contexts import Tls
+from cluster.tls.listener import ListenerContext
 from cluster.transport.dial import Connect, Dialler
 from cluster.transport.handler import peer_handler
 from cluster.transport.handshake import STREAM_PATH, UPGRADE, Identity, request_headers
@@ -153,7 +154,7 @@ class Member:
         )
         loop = asyncio.get_running_loop()
         protocol = self._listen_tls.guard(self._server) if self._listen_tls else self._server
-        context = self._listen_tls.listening if self._listen_tls else None
+        context = ListenerContext(self._listen_tls) if self._listen_tls else None
         self._listener = await loop.create_server(protocol, "127.0.0.1", self.port, ssl=context)
         self.port = self._listener.sockets[0].getsockname()[1]
 

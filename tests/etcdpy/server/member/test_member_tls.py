@@ -186,7 +186,7 @@ def test_only_the_client_port_offers_http_2_also_after_new_certificates(tmp_path
     def chosen(port: Tls, *offered: str) -> str | None:
         client = authority.client(authority.issue("client"))
         client.set_alpn_protocols(offered)
-        return handshake(client, port.listening).client.selected_alpn_protocol()
+        return handshake(client, port.accepting()).client.selected_alpn_protocol()
 
     for _ in range(2):
         assert (chosen(tls.clients, "h2"), chosen(tls.clients, "http/1.1", "h2")) == ("h2", "h2")
@@ -204,7 +204,7 @@ def test_weak_cipher_suites_are_left_out_and_no_others_take_their_place(suites, 
     cert_file, key_file = authority.issue("server").files
     config = Config(cert_file=cert_file, key_file=key_file, cipher_suites=suites)
     assert warnings(config)[0].endswith(f"left out, because they lack forward secrecy or AEAD: {CBC}")
-    listening, client, agreed = make_tls(config, str(tmp_path)).clients.listening, authority.client(), []
+    listening, client, agreed = make_tls(config, str(tmp_path)).clients.accepting(), authority.client(), []
     assert handshake(client, listening).client.version() == "TLSv1.3"
     client.maximum_version = ssl.TLSVersion.TLSv1_2
     for offered in ("ECDHE-ECDSA-AES128-SHA", "ECDHE-ECDSA-AES128-GCM-SHA256", "ECDHE-ECDSA-AES256-GCM-SHA384"):
@@ -224,7 +224,11 @@ def test_allowed_names_of_clients_apply_or_give_a_warning(flag, tmp_path):
     assert "EVERY CLIENT IS ACCEPTED" in warnings(parse(flags, {}))[0]
     tls = make_tls(parse([*flags, f"--trusted-ca-file={authority.path}"], {}), str(tmp_path)).clients
     clients = [authority.client(authority.issue(name, hosts=(name,))) for name in "abc"]
-    assert [tls.check_client(handshake(each, tls.listening).server) is None for each in clients] == [True, True, False]
+    assert [tls.check_client(handshake(each, tls.accepting()).server) is None for each in clients] == [
+        True,
+        True,
+        False,
+    ]
 
 
 def test_missing_files_of_a_client_port_without_tls_give_a_warning(tmp_path, caplog):

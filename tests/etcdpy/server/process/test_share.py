@@ -13,6 +13,7 @@ import pytest
 import uvloop
 
 from cluster.tls.contexts import Tls, TlsConfig
+from cluster.tls.listener import ListenerContext
 from etcdpy.base.pki.certificates import Kind, Period, issue, make_authority
 from etcdpy.base.pki.files import PairFiles, write_pair
 from etcdpy.server.process.scheduler import Share
@@ -41,7 +42,7 @@ class SaysName(asyncio.Protocol):
 async def names(directory: Path, verify_clients: bool, contexts: list[ssl.SSLContext]) -> list[str]:
     files = (str(directory / "peer-m.pem"), str(directory / "peer-m-key.pem"))
     tls = Tls(TlsConfig(*files, str(directory / "ca.pem"), verify_clients=verify_clients))
-    server = await asyncio.get_running_loop().create_server(tls.guard(SaysName), "127.0.0.1", ssl=tls.listening)
+    server = await asyncio.get_running_loop().create_server(tls.guard(SaysName), "127.0.0.1", ssl=ListenerContext(tls))
     said = []
     for context in contexts:
         reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname(), ssl=context)
