@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple, Self
 
 from etcdpy.agent.addresses import address_in, client_url, peer_url
 from etcdpy.agent.directory import Directory
-from etcdpy.client import AsyncClient, EtcdError, KeyExists, KeyNotFound, v3
+from etcdpy.client import AsyncClient, EtcdError, KeyExists, KeyNotFound, membership, v3
 
 TOKENS: Final = "/_agent/tokens"
 JOINING: Final = "/_agent/joining"
@@ -66,31 +66,31 @@ class Store:
 
     async def members(self, *, quorum: bool = True) -> list[Member]:
         """Raises EtcdError, like all methods."""
-        listed = await self.v3.call("Cluster.MemberList", linearizable=quorum)
+        listed = await self.v3.run(membership.listing_with_learners(self.v3.session, linearizable=quorum))
         return [
             Member(
-                one["ID"],
-                one.get("name", ""),
-                tuple(one.get("peerURLs", ())),
-                address_in(next(iter(one.get("clientURLs", ())), "")),
+                int(one["id"], 16),
+                one["name"],
+                tuple(one["peerURLs"]),
+                address_in(next(iter(one["clientURLs"]), "")),
                 one.get("isLearner", False),
             )
-            for one in listed.get("members", ())
+            for one in listed.members
         ]
 
     async def add_learner(self, address: str) -> None:
-        await self.v3.call("Cluster.MemberAdd", peerURLs=[peer_url(address)], isLearner=True)
+        await self.v3.run(membership.add_learner(self.v3.session, [peer_url(address)]))
 
     async def promote(self, member: Member) -> None:
-        await self.v3.call("Cluster.MemberPromote", ID=member.id)
+        await self.v3.run(membership.promote(self.v3.session, f"{member.id:x}"))
 
     async def move(self, member: Member, address: str) -> None:
-        await self.v3.call("Cluster.MemberUpdate", ID=member.id, peerURLs=[peer_url(address)])
+        await self.v3.run(membership.update(self.v3.session, f"{member.id:x}", [peer_url(address)]))
 
     async def remove(self, member: Member) -> None:
         """The cluster refuses if it would lose its quorum."""
         try:
-            await self.v3.call("Cluster.MemberRemove", ID=member.id)
+            await self.v3.run(membership.remove(self.v3.session, f"{member.id:x}"))
         except EtcdError:  # a member may stop before it has confirmed its own removal
             if member.id in [one.id for one in await self.members()]:
                 raise

@@ -1,4 +1,4 @@
-"""Lists, adds and removes a cluster's members for a rebuild, with the client for v3.
+"""Runs the requests of `client/membership.py` for a rebuild: with gRPC if possible, and with errors for the user.
 
 Some endpoints have no gRPC: old releases, `--listen-client-http-urls`, and proxies for HTTP/1. And a user may be an
 administrator only in v2. Then the same requests go over HTTP."""
@@ -6,8 +6,9 @@ administrator only in v2. Then the same requests go over HTTP."""
 from __future__ import annotations
 
 import ssl
-from collections.abc import Sequence
-from contextlib import closing
+from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
+from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 from cluster.members.json_form import read_members
@@ -88,44 +89,37 @@ class MembersApi:
 
     def remove(self, member_id: int) -> None:
         """Removes the member, if it is still there."""
-        purpose = f"remove member {member_id:x}"
         try:
-            if self._change_v3(purpose, "Cluster.MemberRemove", ID=member_id) is None:
-                self._run(purpose, membership.remove(self._session, f"{member_id:x}"))
+            self._change(f"remove member {member_id:x}", partial(membership.remove, member_id=f"{member_id:x}"))
         except ApiError:
             if any(member.id == member_id for member in self.members().members):
                 raise
 
     def add(self, peer_urls: Sequence[str], *, is_learner: bool = False) -> Member:
         purpose = "add the learner" if is_learner else "add the member"
-        response = self._change_v3(purpose, "Cluster.MemberAdd", peerURLs=[*peer_urls], isLearner=is_learner)
-        if response is None:
-            add = membership.add_learner if is_learner else membership.add
-            return read_members([self._run(purpose, add(self._session, peer_urls))])[0]
-        return read_members([membership.in_v2_form(response["member"])])[0]
+        add = partial(membership.add_learner if is_learner else membership.add, peer_urls=peer_urls)
+        return read_members([self._change(purpose, add)])[0]
 
     def _listing_v3(self) -> membership.Listing | None:
         """It has all earlier changes, whichever member responds. None if gRPC doesn't work."""
         try:
             with self._client(ANSWER_SECONDS / 3) as etcd:
-                return membership.Listing.from_v3(etcd.call("Cluster.MemberList", linearizable=True))
+                return etcd.run(membership.listing_with_learners(etcd.session, linearizable=True))
         except EtcdError:
             return None
 
-    def _change_v3(self, purpose: str, method: str, **fields: Any) -> dict[str, Any] | None:
-        """None if it had no effect, and HTTP may work. A read goes first, because an endpoint without gRPC may leave
+    def _change(self, purpose: str, change: Callable[[membership.AnySession], Flow[Result]]) -> Result:
+        """Makes a change with gRPC, or else over HTTP. A read goes first, because an endpoint without gRPC may leave
         the outcome of a write unknown."""
-        if self._listing_v3() is None:
-            return None
         try:
-            with self._client(ANSWER_SECONDS) as etcd:
-                return etcd.call(method, **fields)
-        except PermissionDenied:
-            return None
+            if self._listing_v3() is not None:
+                with suppress(PermissionDenied), self._client(ANSWER_SECONDS) as etcd:
+                    return etcd.run(change(etcd.session))
         except (Unavailable, UnknownOutcome) as error:
             raise ApiError(f"cannot {purpose}: {error}") from None
         except EtcdError as error:
             raise ApiError(f"the cluster rejected the request to {purpose}: {error}") from None
+        return self._run(purpose, change(self._session))
 
     def _client(self, timeout: float) -> v3.Client:
         name, password = self._session.login or (None, None)
