@@ -34,13 +34,17 @@ ENTRYPOINT ["etcdpyctl", "registrar"]
 
 
 FROM source AS compiled
-# A file in dist/, from `make wheel`. By default, this stage builds the wheel in the same way. If that fails, pip tries
-# an ordinary build, and then plain Python.
+# This stage compiles the server, or fails. It needs no compiler with WHEEL, a file in dist/ from `make wheel`, or with
+# ETCDPY_COMPILE=0, which gives plain Python.
 ARG WHEEL
-RUN [ -n "$WHEEL" ] || command -v gcc || { apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev; } \
-    || echo "There is no C compiler, so members will be slower."
-RUN [ -n "$WHEEL" ] || { python -m tools.wheel && WHEEL=$(echo dist/etcdpy-*.whl); } || WHEEL=.; \
-    ETCDPY_COMPILE=1 pip install --no-cache-dir --no-build-isolation --no-deps "$WHEEL" && pip uninstall --yes $BUILD_TOOLS
+ARG ETCDPY_COMPILE=1
+RUN if [ -z "$WHEEL" ] && [ "$ETCDPY_COMPILE" != 0 ]; then \
+        command -v gcc || { apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev; }; \
+        python -m tools.compile || { echo "For plain Python, add --build-arg ETCDPY_COMPILE=0." >&2; exit 1; }; \
+        rm build/compiled/made-of; \
+        export ETCDPY_COMPILED_MODULES=build/compiled; \
+    fi; \
+    pip install --no-cache-dir --no-build-isolation --no-deps "${WHEEL:-.}" && pip uninstall --yes $BUILD_TOOLS
 
 
 FROM ${BASE} AS etcdpy

@@ -155,15 +155,16 @@ sim-mutants: .venv/ready-dev
 
 install: .venv/ready-dev compiled
 
-# Compiles the modules unless they are up to date. If this machine lacks something for that, it prints what, and etcdpy
-# runs as plain Python.
-compiled: .venv/ready
+# On a machine without a compiler, these targets say so, and go on with plain Python. The next three fail there.
+install chaos soak bench bench-quick bench-clients bench-dns bench-registry: COMPILE += --if-possible
+
+compiled: .venv/ready-build
 	@$(COMPILE)
 
-guided: .venv/ready
+guided: .venv/ready-build
 	@$(COMPILE) --guided
 
-wheel: .venv/ready
+wheel: .venv/ready-build
 	@$(BIN)/python -m tools.wheel
 
 check: .venv/ready-dev
@@ -297,14 +298,19 @@ pki/issued: pki/ca.pem
 
 # The packages for `make run`, and the setuptools version that installs the checkout itself. Without bytecode for all of
 # their modules, the first start is a quarter faster: Python compiles only those that it imports.
-.venv/ready: requirements.txt pyproject.toml
+.venv/ready: requirements-run.txt pyproject.toml
 	test -x $(BIN)/python || $(PYTHON) -m venv .venv
-	$(PIP_INSTALL) --no-compile --require-hashes --no-deps -r requirements.txt
-	$(PIP_INSTALL) --no-build-isolation --no-deps -e .
+	$(BIN)/python -m tools.packages requirements-run.txt
+	ETCDPY_COMPILE=0 $(PIP_INSTALL) --no-build-isolation --no-deps -e .
+	@touch $@
+
+# The tools for compiling and for wheels. `make run` installs them in the background, after its members have started.
+.venv/ready-build: .venv/ready requirements.txt
+	$(BIN)/python -m tools.packages requirements.txt
 	@touch $@
 
 # Without build isolation, because python-etcd is built from source with that setuptools version.
-.venv/ready-dev: .venv/ready requirements-dev.txt
+.venv/ready-dev: .venv/ready-build requirements-dev.txt
 	$(PIP_INSTALL) --require-hashes --no-deps --use-pep517 --no-build-isolation -r requirements-dev.txt
 	$(BIN)/python -m compileall -q -j 0 .venv/lib
 	@touch $@
@@ -312,7 +318,7 @@ pki/issued: pki/ca.pem
 PIP_COMPILE := .venv/lock/bin/pip-compile --quiet --upgrade --generate-hashes --allow-unsafe --strip-extras \
 	--no-header --no-emit-index-url --no-emit-trusted-host --no-emit-find-links --no-emit-options \
 	--annotation-style line
-LOCKED := --build-deps-for editable --extra registry --extra run --extra server pyproject.toml
+LOCKED := --build-deps-for editable --extra registry --extra server pyproject.toml
 
 # Resolves versions from PyPI only, and ignores this machine's pip configuration.
 lock: export PIP_CONFIG_FILE := /dev/null
@@ -321,6 +327,8 @@ lock: export PIP_EXTRA_INDEX_URL :=
 lock: .venv/ready
 	$(PYTHON) -m venv .venv/lock
 	.venv/lock/bin/python -m pip install --quiet --disable-pip-version-check pip-tools
-	$(PIP_COMPILE) --output-file requirements.txt $(LOCKED)
-	$(PIP_COMPILE) --extra dev --constraint requirements.txt --output-file requirements-dev.txt $(LOCKED)
+	$(PIP_COMPILE) --extra run --output-file requirements.txt $(LOCKED)
+	$(PIP_COMPILE) --extra checkout --constraint requirements.txt --output-file requirements-run.txt $(LOCKED)
+	$(PIP_COMPILE) --extra checkout --extra run --extra dev --constraint requirements.txt --constraint requirements-run.txt \
+		--output-file requirements-dev.txt $(LOCKED)
 	$(PIP_COMPILE) --constraint requirements-dev.txt --output-file requirements-docs.txt requirements-docs.in

@@ -1,18 +1,19 @@
 """Compiles the performance-critical modules with mypyc, for wheels and for `make compiled`.
 
-An editable install stays plain Python. If compiling fails, pip installs only the plain sources, which work the same but
-slower. See docs/decisions/0005-compiled-hot-modules.md for the reasons.
+pip compiles only with ETCDPY_COMPILE=1, because the client needs no compiled modules. Then it installs them, or fails.
+See docs/decisions/0005-compiled-hot-modules.md for the reasons.
 """
 
 from __future__ import annotations
 
-import importlib.util
 import os
 import shlex
 import shutil
 import sys
 import sysconfig
+from importlib import metadata
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 from setuptools import Extension, setup
@@ -49,35 +50,27 @@ HOT = {
     "etcdpy/server/v3/grpc": "events inspection kv_requests kv_responses records service small_messages wire",
     "etcdpy/server/v3/rpc": "access admission call counters dispatch keep_alive kv kv_requests streams watch",
     "etcdpy/server/v3/store": "compaction comparisons counters frozen history keyspace leases milestones ranges"
-    " record runs"
-    " range_chunks slices snapshot sorted_records state_hash store transaction unread watch_index watcher watches",
+    " record runs range_chunks slices snapshot sorted_records state_hash store transaction unread watch_index watcher"
+    " watches",
     "etcdpy/server/web": "sizes",
 }
 """The modules that handle requests, messages between members, and starts: a directory, and names in it.
 The commands of v2 and v3 stay plain Python, because mypyc drops the annotations from which their checks follow."""
 
-MYPY_OPTIONS = ["--config-file=", "--ignore-missing-imports", "--cache-dir=build/mypy"]
-"""Not strict like `make check`, because pip builds in an environment without the dependencies."""
-
-COMPILER_OPTIONS = [
-    "-fvisibility=hidden",  # otherwise, each function may be replaced at run time, and none is inlined
-    "-fno-plt",  # calls into the interpreter need one jump less
-    "-Wno-misleading-indentation",  # this check reads the C file again and again, a third of the time of a build
-]
+MYPY_SERIES = "2.4"
+"""The tested versions of mypy. Each series of its compiler has other faults, which only `make test-compiled` finds."""
+MYPY = f"mypy=={MYPY_SERIES}.*"
 
 
-def hot_modules() -> list[Any]:
-    """Raises SystemExit with the reason if compiling is impossible here."""
+def compiling() -> dict[str, Any]:
+    """The arguments of `setup` that compile. Raises SystemExit with the reason if that is impossible here."""
     files = hot_files()
-    if missing := missing_requirement():
+    if missing := missing_requirement() or missing_mypy():
         raise SystemExit(missing)
-    from mypyc.build import mypycify
+    sys.path.insert(0, os.getcwd())  # pip leaves it out
+    from tools.extensions import BuildInParts, translate
 
-    # A single C file is slow to compile, but lets the compiler inline functions across modules.
-    modules = mypycify([*MYPY_OPTIONS, *files], opt_level="3", debug_level="0", group_name="etcdpy")
-    for module in modules:
-        module.extra_compile_args = [*module.extra_compile_args, *COMPILER_OPTIONS]
-    return modules
+    return {"ext_modules": translate(files), "cmdclass": {"build_ext": BuildInParts}}
 
 
 def hot_files(checkout: Path = Path()) -> list[str]:
@@ -91,36 +84,55 @@ def hot_files(checkout: Path = Path()) -> list[str]:
 def missing_requirement() -> str | None:
     compiler = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")[0]
     needed = {
-        "mypyc (pip install mypy) is": importlib.util.find_spec("mypyc"),
         f"a C compiler ({compiler}) is": shutil.which(compiler),
         "Python's C headers (python3-dev) are": Path(sysconfig.get_path("include"), "Python.h").is_file(),
     }
     return next((f"{name} missing" for name, found in needed.items() if not found), None)
 
 
+def missing_mypy() -> str | None:
+    version = next((found.version for found in metadata.distributions(name="mypy")), "none")
+    if version.startswith(f"{MYPY_SERIES}."):
+        return None
+    return f"compiling needs mypy {MYPY_SERIES}, but {version} is installed. Run: pip install '{MYPY}'"
+
+
+def is_asked_to_compile() -> bool:
+    value = os.environ.get("ETCDPY_COMPILE", "")
+    if value.lower() in ("", "0", "false", "no", "off"):
+        return False
+    if value.lower() in ("1", "true", "yes", "on"):
+        return True
+    raise SystemExit(f"ETCDPY_COMPILE is {value!r}: expected 1 or 0")
+
+
 class CopyCompiledModules(build_ext):
-    """For `make wheel`: takes the result of an earlier `build_ext`."""
+    """For `make wheel` and the image: takes the result of an earlier `build_ext`."""
 
     def run(self) -> None:
         shutil.copytree(os.environ["ETCDPY_COMPILED_MODULES"], self.build_lib, dirs_exist_ok=True)
 
 
-def main() -> None:
-    """pip compiles only with ETCDPY_COMPILE=1, because the client needs no compiled modules."""
+def arguments() -> dict[str, Any]:
+    """The arguments of `setup` for the command that runs."""
     if "build_ext" in sys.argv:
-        setup(ext_modules=hot_modules())
-    elif "ETCDPY_COMPILED_MODULES" in os.environ:  # an extension gives the wheel the tags of this Python and machine
-        setup(ext_modules=[Extension("etcdpy__mypyc", [])], cmdclass={"build_ext": CopyCompiledModules})
-    elif os.environ.get("ETCDPY_COMPILE") != "1":
-        setup()
-    elif "bdist_wheel" in sys.argv:
-        try:
-            setup(ext_modules=hot_modules())
-        except SystemExit as reason:
-            print(f"etcdpy: installed as plain Python, because compiling failed: {reason}", file=sys.stderr)
-            setup()
-    else:
-        setup(setup_requires=["mypy"])  # tells pip what the build needs
+        return compiling()
+    if "ETCDPY_COMPILED_MODULES" in os.environ:  # an extension gives the wheel the tags of this Python and machine
+        return {"ext_modules": [Extension("etcdpy__mypyc", [])], "cmdclass": {"build_ext": CopyCompiledModules}}
+    if not is_asked_to_compile():
+        return {}
+    if "editable_wheel" in sys.argv:
+        raise SystemExit("ETCDPY_COMPILE can't compile an editable install. Leave it out, and run `make compiled`.")
+    if "bdist_wheel" in sys.argv:
+        return compiling()
+    return {"setup_requires": [MYPY]} if "egg_info" in sys.argv else {}  # tells pip what the build needs
+
+
+def main() -> None:
+    """A wheel is built in an empty folder. setuptools would pack all that earlier builds have left in build/, such as
+    modules that have moved since, or outdated compiled ones."""
+    with TemporaryDirectory() as empty:
+        setup(**arguments(), options={"build": {"build_base": empty}} if "bdist_wheel" in sys.argv else {})
 
 
 if __name__ == "__main__":

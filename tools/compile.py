@@ -1,6 +1,7 @@
 """Compiles a checkout's hot modules into build/compiled: `python -m tools.compile`.
 
 With `--in-background`, as `make run` calls it, the build uses only processor time that no other process needs.
+With `--if-possible`, a machine without a compiler is no error, because the plain sources work, too.
 With `--guided`, as for a wheel, GCC optimises with a profile: it builds instrumented modules, `tools.training` runs
 them, and it builds again.
 
@@ -34,6 +35,9 @@ from etcdpy.base.compiled import CHECKOUT, MADE_OF, PACKAGES, CompiledModules, d
 _ENTRY = "etcdpy/__main__.py"
 """The server's first module."""
 
+_RECIPE = ("setup.py", "tools/extensions.py")
+"""They say what is compiled, and how."""
+
 _NEVER_COMPILED = ["etcdpy.registry"]
 """The server imports these packages, but no compiled module does. So their edits need no new build."""
 
@@ -43,12 +47,12 @@ GUIDED = "guided"
 """An empty file next to the modules of a guided build."""
 
 _INSTRUMENT = "-fprofile-generate"
-_USE_PROFILE = "-fprofile-use -fprofile-correction -fprofile-partial-training -Wno-error=missing-profile"
-"""Threads make the counts inexact. Code that the training misses is optimised as usual, not for size. A module that the
-training never imports has no profile for its small loader, which mypyc's -Werror would refuse."""
+_USE_PROFILE = "-fprofile-use -fprofile-correction -fprofile-partial-training"
+"""Threads make the counts inexact. Code that the training misses is optimised as usual, not for size."""
 
 _NO_MAIN_PROFILE = re.compile(r"__native\w*\.gcda.*missing-profile")
-"""GCC's warning, in any language, for the C file with the code of all modules."""
+"""GCC's warning, in any language, for a part of the library. The loader of a module that the training never imports has
+no profile either, which does no harm."""
 
 _STEP = "Step "
 """In the log of a guided build, a line that begins so names the step whose output follows."""
@@ -60,13 +64,13 @@ class _BuildError(Exception):
 
 
 def main(checkout: Path = CHECKOUT) -> int:
-    """Returns the exit code. It is also 0 if this machine can't compile, because the plain sources work, too."""
+    """Returns the exit code."""
     guided = "--guided" in sys.argv and choose_guided()
     if is_built(checkout, guided):
         return 0
     if reason := missing_requirement(checkout):
         print(f"{_NOT_COMPILED}: {reason}", flush=True)
-        return 0
+        return 0 if "--if-possible" in sys.argv else 1
     reason = (build_in_background if "--in-background" in sys.argv else build_with_progress)(checkout, guided)
     if reason:
         print(f"{'No guided build' if is_fresh(checkout) else _NOT_COMPILED}: {reason}", flush=True)
@@ -94,7 +98,11 @@ def choose_guided() -> bool:
 
 def missing_requirement(checkout: Path) -> str | None:
     """Returns a missing requirement for compiling, or None."""
-    reason: str | None = runpy.run_path(str(checkout / "setup.py"))["missing_requirement"]()
+    return _ask_setup(checkout, "missing_requirement")
+
+
+def _ask_setup(checkout: Path, function: str) -> str | None:
+    reason: str | None = runpy.run_path(str(checkout / "setup.py"))[function]()
     return reason
 
 
@@ -102,7 +110,15 @@ def build_in_background(checkout: Path, guided: bool = False) -> str | None:
     print("Compiled modules are being built in the background, for the next start.", flush=True)
     run_when_idle()
     signal.signal(signal.SIGTERM, lambda *_: os.killpg(0, signal.SIGKILL))  # ends the compiler, too
-    return build(checkout, guided)
+    return _install_mypy(checkout) or build(checkout, guided)
+
+
+def _install_mypy(checkout: Path) -> str | None:
+    """Installs what `make run` has left out, so that its members start sooner. Returns the reason if that fails."""
+    if not _ask_setup(checkout, "missing_mypy"):
+        return None
+    done = subprocess.run(["make", ".venv/ready-build"], cwd=checkout, capture_output=True, text=True)
+    return f"mypy could not be installed:\n{done.stderr.strip()}" if done.returncode else None
 
 
 def run_when_idle() -> None:
@@ -131,7 +147,6 @@ def build(checkout: Path = CHECKOUT, guided: bool = False) -> str | None:
         copy = checkout / "build" / "compiling"
         shutil.rmtree(copy, ignore_errors=True)  # from an interrupted build
         copy_sources(checkout, copy)
-        shutil.copytree(checkout / "tools", copy / "tools")
         steps = _Steps(copy, _log(checkout), lock)
         try:
             if guided:
@@ -202,8 +217,8 @@ def progress(checkout: Path) -> str:
     name, output = _last_step(_log(checkout))
     if name == _TRAINING:
         return f"step {name}"
-    begun = output.count("building '")
-    work = {0: "checking types", 1: "the C compiler takes some minutes"}.get(begun, "linking the modules")
+    reports = ["translating to C", *re.findall(r"\d+ of \d+ parts are compiled", output)]
+    work = "linking the modules" if "building '" in output else reports[-1]
     return f"step {name}: {work}" if name else work
 
 
@@ -232,8 +247,9 @@ def only_build(checkout: Path) -> Iterator[int]:
 
 
 def copy_sources(checkout: Path, copy: Path) -> None:
-    for package in PACKAGES:
-        shutil.copytree(checkout / package, copy / package, ignore=shutil.ignore_patterns("__pycache__"))
+    for package in (*PACKAGES, "tools"):
+        if (checkout / package).is_dir():  # the soak test also copies releases that have no tools/
+            shutil.copytree(checkout / package, copy / package, ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copy(checkout / "setup.py", copy)
 
 
@@ -256,7 +272,7 @@ def dependencies(checkout: Path) -> list[str]:
         if name.split(".")[0] in PACKAGES:  # not mypyc's shared library
             finder.import_hook(name)
     found = (getattr(module, "__file__", None) for module in finder.modules.values())
-    return ["setup.py", *sorted(os.path.relpath(file, checkout) for file in found if file)]
+    return [*_RECIPE, *sorted(os.path.relpath(file, checkout) for file in found if file)]
 
 
 def _replace(old: Path, new: Path) -> None:

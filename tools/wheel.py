@@ -26,7 +26,7 @@ class WheelError(Exception):
 
 
 def main(checkout: Path = CHECKOUT) -> int:
-    """Prints the wheel's path. Unlike `tools.compile`, this fails if the machine can't compile."""
+    """Prints the wheel's path."""
     try:
         _compile(checkout)
         print(os.path.relpath(pack(checkout, checkout / "dist")))

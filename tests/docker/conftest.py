@@ -48,7 +48,7 @@ def host(source: Path) -> Iterator[Daemon]:
     commands = (
         Page("docs/registry-operations.md", "The images")
         .example("pip download")
-        .replace("build", "build --network=none", 1)
+        .replace("build", "build --network=none --build-arg ETCDPY_COMPILE=0", 1)
     )
     with Network() as network, Daemon(network, "docker-host", "--storage-driver=overlay2") as host:
         make_image("my-python", ["python3-venv", "coreutils", "dash"], docker=host.url)

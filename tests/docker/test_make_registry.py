@@ -27,7 +27,7 @@ pytestmark = [
 
 @pytest.fixture
 def checkout(tmp_path: Path) -> Path:
-    for name in ("Makefile", "Procfile", "pyproject.toml", "requirements.txt"):
+    for name in ("Makefile", "Procfile", "pyproject.toml", "requirements-run.txt"):
         shutil.copy2(ROOT / name, tmp_path)
     for name in (".venv", "examples"):
         (tmp_path / name).symlink_to(ROOT / name)

@@ -1,4 +1,4 @@
-"""The image with the wheel of `make wheel`. This file is the last one, because CI compiles while the others run."""
+"""The image with compiled modules. This file is the last one, because CI compiles while the others run."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.compiled import CHECKOUT, is_fresh
+from examples.registry.image import make_image
 from tests.docker.conftest import build
 from tests.docker.test_images import is_healthy, start, stop
 from tests.support.cluster import eventually
@@ -14,6 +15,30 @@ from tests.support.docker import Daemon, why_impossible
 from tests.support.page import Page
 from tools.compile import only_build
 from tools.wheel import pack
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))
+def test_without_a_compiler_or_a_wheel_the_build_fails_and_names_the_cure(host: Daemon, source: Path) -> None:
+    with pytest.raises(AssertionError, match=r"(?s)a C compiler \S+ is missing.*For plain Python, add"):
+        build(host, source, without_network(), buildkit=False)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(2400)
+@pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))
+def test_a_base_with_a_compiler_gives_a_compiled_member(host: Daemon, source: Path) -> None:
+    make_image("with-gcc", ["python3-venv", "python3-dev", "gcc", "libc6-dev", "coreutils", "dash"], docker=host.url)
+    build(host, source, without_network().replace("my-python", "with-gcc"), buildkit=False)
+    start(host, "built", "built")
+    eventually(lambda: is_healthy(host, "built"), "healthy member", seconds=90)
+    assert "compiled=True" in host.log_of("built")
+    assert stop(host, "built") == 0
+
+
+def without_network() -> str:
+    command = Page("docs/registry-operations.md", "The images").example("pip download").splitlines()[-1]
+    return command.replace("--tag etcdpy", "--network=none --tag built")
 
 
 @pytest.mark.timeout(900)

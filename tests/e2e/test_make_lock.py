@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 CHECKOUT = Path(__file__).resolve().parents[2]
-LOCKS = ("requirements.txt", "requirements-dev.txt")
+LOCKS = ("requirements-run.txt", "requirements.txt", "requirements-dev.txt")
 
 
 def read(name: str) -> str:
@@ -42,11 +42,17 @@ def test_lock_files_contain_no_host_names_and_paths(name: str) -> None:
 
 
 def test_all_declared_packages_are_locked() -> None:
+    assert declared("checkout", "registry", "server") <= pinned("requirements-run.txt").keys()
     assert declared("run") <= pinned("requirements.txt").keys()
     assert declared("run", "dev") <= pinned("requirements-dev.txt").keys()
-    assert "setuptools" in pinned("requirements.txt")  # needed to build the checkout
+    assert "setuptools" in pinned("requirements-run.txt")  # needed to build the checkout
 
 
-def test_both_lock_files_have_the_same_versions() -> None:
+def test_the_first_start_waits_for_no_build_tool() -> None:
+    assert pinned("requirements-run.txt").keys().isdisjoint({"auditwheel", "mypy", "patchelf"})
+
+
+@pytest.mark.parametrize("lock", LOCKS[:-1])
+def test_the_lock_files_have_the_same_versions(lock: str) -> None:
     dev = pinned("requirements-dev.txt")
-    assert {name: dev.get(name) for name in pinned("requirements.txt")} == pinned("requirements.txt")
+    assert {name: dev.get(name) for name in pinned(lock)} == pinned(lock)

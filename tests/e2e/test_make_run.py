@@ -29,8 +29,7 @@ START_SECONDS = 60.0
 ENDLESS_BUILD = """
 import time
 
-def missing_requirement():
-    return None
+missing_requirement = missing_mypy = lambda: None
 
 if __name__ == "__main__":
     time.sleep(1000)

@@ -34,7 +34,7 @@ class NewUser:
         procfile = (ROOT / "Procfile").read_text()
         self._ports = dict(zip(sorted(set(_PORT.findall(procfile))), map(str, ports), strict=True))
         (directory / "Procfile").write_text(self.moved(procfile))
-        for name in ("Makefile", "requirements.txt", "pyproject.toml"):
+        for name in ("Makefile", "requirements-run.txt", "pyproject.toml"):
             shutil.copy2(ROOT / name, directory)
         for name in (".venv", "examples"):
             (directory / name).symlink_to(ROOT / name)

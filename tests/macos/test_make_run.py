@@ -20,7 +20,9 @@ NEWER_THAN_MAKE_3_81 = (
     r"\b(private|undefine) |\.ONESHELL|\.SHELLFLAGS|\.RECIPEPREFIX|\.WAIT|&:|^\w+ *(!|::)=|\$\((file|let) "
 )
 NEWER_THAN_BASH_3_2 = r"&>>|\|&|;;?&|wait -[nfp]|mapfile|readarray|coproc|declare -[An]|BASHPID|\$\{\w+[,^@]"
-SETUP = "import time\nmissing_requirement = lambda: None\nif __name__ == '__main__':\n    time.sleep(1000)\n"
+SETUP = (
+    "import time\nmissing_requirement = missing_mypy = lambda: None\nif __name__ == '__main__':\n    time.sleep(1000)\n"
+)
 
 
 @pytest.mark.parametrize("newer", [NEWER_THAN_MAKE_3_81, NEWER_THAN_BASH_3_2], ids=["make", "bash"])

@@ -71,6 +71,24 @@ def test_the_sdist_has_what_the_docs_refer_to(dist):
     assert {"Makefile", "Procfile", "requirements.txt", *wanted} <= names
 
 
+def test_a_wheel_has_neither_the_build_scripts_nor_what_an_earlier_build_has_left(dist, tmp_path):
+    succeed("tar", "--extract", "--strip-components=1", "--file", *dist.glob("*.tar.gz"), cwd=tmp_path)
+    (tmp_path / "build/lib/etcdpy").mkdir(parents=True)
+    (tmp_path / "build/lib/etcdpy/compile.py").touch()
+    succeed(sys.executable, "-m", "build", "--wheel", "--no-isolation", cwd=tmp_path)
+    with zipfile.ZipFile(*tmp_path.glob("dist/*.whl")) as archive:
+        assert [name for name in archive.namelist() if name.endswith("/compile.py")] == []
+
+
+def test_uv_does_not_answer_a_request_for_compiled_modules_with_its_plain_wheel(dist, tmp_path):
+    succeed("tar", "--extract", "--strip-components=1", "--file", *dist.glob("*.tar.gz"), cwd=tmp_path)
+    (tmp_path / "wanted.txt").write_text(f"etcdpy @ {tmp_path.as_uri()}")
+    uv = sys.executable, "-m", "uv", "pip", "install", "--no-deps", "--no-build-isolation", "--cache-dir=cache"
+    succeed(*uv, "-r", "wanted.txt", "--target=plain", cwd=tmp_path)
+    ended = run(*uv, "-r", "wanted.txt", "--target=fast", cwd=tmp_path, ETCDPY_COMPILE="1", CC="absent")
+    assert (ended.returncode, "a C compiler (absent) is missing" in ended.stderr) == (1, True)
+
+
 ARGUMENTS = {
     "snapshot save": "file",
     "snapshot status": "README",

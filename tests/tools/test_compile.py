@@ -19,7 +19,7 @@ import pytest
 
 from etcdpy.base.compiled import directory, is_fresh
 from tests.support.cluster import eventually
-from tools.compile import GUIDED, build, choose_guided, dependencies, progress
+from tools.compile import GUIDED, build, choose_guided, dependencies, main, progress
 from tools.wheel import _copy_with_modules
 
 ROOT = Path(__file__).parents[2]
@@ -35,7 +35,7 @@ SOURCES = {
     "etcdpy/__init__.py": "",
     "etcdpy/__main__.py": "def main():\n    from etcdpy import server",
     "etcdpy/server.py": "import asyncio, cluster.node",
-    "tools/__init__.py": "",
+    "tools/extensions.py": "",
     "etcdpy/cli/__init__.py": "",
     "etcdpy/cli/main.py": "import raft.log, cluster.node",
 }
@@ -44,8 +44,7 @@ SOURCES = {
 SETUP = """
 import os, pathlib, sys, sysconfig, time
 
-def missing_requirement():
-    return None
+missing_requirement = missing_mypy = lambda: None
 
 if __name__ == "__main__":
     suffix = sysconfig.get_config_var("EXT_SUFFIX")
@@ -67,6 +66,7 @@ def checkout(tmp_path: Path) -> Path:
 
 DEPENDENCIES = [
     "setup.py",
+    "tools/extensions.py",
     "cluster/__init__.py",
     "cluster/node.py",
     "cluster/types.py",
@@ -92,7 +92,7 @@ def test_compiled_modules_are_stale_after_a_change_of_what_they_or_the_server_im
 def test_compiled_modules_stay_fresh_after_any_other_change(checkout: Path) -> None:
     assert build(checkout) is None
     others = SOURCES.keys() - set(DEPENDENCIES)
-    assert others == {"raft/describe.py", "tools/__init__.py", "etcdpy/cli/__init__.py", "etcdpy/cli/main.py"}
+    assert others == {"raft/describe.py", "etcdpy/cli/__init__.py", "etcdpy/cli/main.py"}
     for name in others:
         (checkout / name).write_text("import os")
     (checkout / "etcdpy" / "cli" / "new.py").touch()
@@ -170,11 +170,55 @@ def test_a_compiled_module_without_a_source_is_an_error(command: str, tmp_path: 
     assert "HOT in setup.py names modules that don't exist: raft/moved_away.py" in done.stderr
 
 
-def test_a_missing_compiler_gives_one_line(tmp_path: Path) -> None:
-    environment = {**os.environ, "CC": "no-such-compiler"}
-    command = [sys.executable, "setup.py", "--quiet", "build_ext", "--build-lib", str(tmp_path)]
-    done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stdout, done.stderr) == (1, "", "a C compiler (no-such-compiler) is missing\n")
+def setup(command, **variables):
+    environment = {**os.environ, "ETCDPY_COMPILE": "1", "CC": "true", **variables}
+    done = subprocess.run([sys.executable, "setup.py", command], cwd=ROOT, env=environment, capture_output=True)
+    return done.returncode, (done.stdout + done.stderr).decode()
+
+
+@pytest.mark.parametrize("command", ["build_ext", "bdist_wheel"])
+def test_a_missing_compiler_is_an_error_of_one_line(command):
+    assert setup(command, CC="no-such-compiler") == (1, "a C compiler (no-such-compiler) is missing\n")
+
+
+def test_no_other_request_for_compiled_modules_gives_plain_ones():
+    assert setup("bdist_wheel", ETCDPY_COMPILE="fast") == (1, "ETCDPY_COMPILE is 'fast': expected 1 or 0\n")
+    code, said = setup("editable_wheel", ETCDPY_COMPILE="True")
+    assert (code, "run `make compiled`" in said) == (1, True)
+
+
+def test_only_the_tested_series_of_mypy_compiles(tmp_path, monkeypatch):
+    names = runpy.run_path(str(ROOT / "setup.py"))
+    assert names["missing_mypy"]() is None
+    assert f'"{names["MYPY"]}"' in (ROOT / "pyproject.toml").read_text()
+    (tmp_path / "mypy-2.40.0.dist-info").mkdir()
+    (tmp_path / "mypy-2.40.0.dist-info/METADATA").write_text("Name: mypy\nVersion: 2.40.0\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    assert "but 2.40.0 is installed" in names["missing_mypy"]()
+
+
+@pytest.mark.parametrize(("options", "code"), [([], 1), (["--if-possible"], 0)])
+def test_without_a_compiler_only_an_optional_build_succeeds(checkout, monkeypatch, capsys, options, code):
+    (checkout / "setup.py").write_text("missing_requirement = lambda: 'no compiler'")
+    monkeypatch.setattr(sys, "argv", ["compile", *options])
+    assert main(checkout) == code
+    assert capsys.readouterr().out.endswith(": no compiler\n")
+
+
+def test_a_build_in_the_background_first_installs_mypy(checkout):
+    (checkout / "setup.py").write_text(SETUP + "missing_mypy = lambda: 'missing'")
+    (checkout / "Makefile").write_text(".venv/ready-build:\n\t@echo no network >&2; false\n")
+    with command(checkout, "--in-background") as building:
+        assert "mypy could not be installed:\nno network" in building.communicate(timeout=60)[0]
+    assert not is_fresh(checkout)
+
+
+def test_the_progress_counts_the_parts(checkout):
+    (checkout / "build").mkdir()
+    (checkout / "build/compile.log").write_text(
+        "0 of 24 parts are compiled, 2\ngcc\n13 of 24 parts are compiled, 2\ngcc"
+    )
+    assert progress(checkout) == "13 of 24 parts are compiled"
 
 
 def test_a_failed_build_gives_the_reason_and_no_compiled_modules(checkout: Path) -> None:
@@ -274,7 +318,7 @@ RECORD = """
     with open("../runs", "a") as runs:
         print(os.environ["CPPFLAGS"].partition(" ")[0] or "ordinary", file=runs)
     if "-fprofile-use" in os.environ["CPPFLAGS"]:
-        for name in {"log", "__native_etcdpy"} - set(os.listdir()):
+        for name in {"log", "__native_part_7"} - set(os.listdir()):
             print(f"{name}.c:1:1: warning: '/{name}.gcda' profile count data file not found [-Wmissing-profile]")
 """
 """The compiler writes its first flag into build/runs, and warns like GCC. The loader of `log` never has a profile."""
@@ -283,7 +327,7 @@ TRAINING = """
 import os
 assert os.path.exists(os.environ["PYTHONPATH"] + "/build/compiled/made-of")
 print("training", file=open("../runs", "a"))
-open("__native_etcdpy", "w")
+open("__native_part_7", "w")
 """
 
 
@@ -299,7 +343,7 @@ def test_a_guided_build_replaces_an_ordinary_one_and_then_serves_both(trainable:
     for guided in (False, True, True, False):
         assert build(trainable, guided) is None
     assert runs(trainable) == ["ordinary", "-fprofile-generate", "training", "-fprofile-use"]
-    assert progress(trainable) == "step 3 of 3, guided: checking types"
+    assert progress(trainable) == "step 3 of 3, guided: translating to C"
     (trainable / "raft/log.py").write_text("")
     assert build(trainable) is None
     assert not (directory(trainable) / GUIDED).exists()
