@@ -98,11 +98,7 @@ def choose_guided() -> bool:
 
 def missing_requirement(checkout: Path) -> str | None:
     """Returns a missing requirement for compiling, or None."""
-    return _ask_setup(checkout, "missing_requirement")
-
-
-def _ask_setup(checkout: Path, function: str) -> str | None:
-    reason: str | None = runpy.run_path(str(checkout / "setup.py"))[function]()
+    reason: str | None = runpy.run_path(str(checkout / "setup.py"))["missing_requirement"]()
     return reason
 
 
@@ -115,9 +111,8 @@ def build_in_background(checkout: Path, guided: bool = False) -> str | None:
 
 def _install_mypy(checkout: Path) -> str | None:
     """Installs what `make run` has left out, so that its members start sooner. Returns the reason if that fails."""
-    if not _ask_setup(checkout, "missing_mypy"):
-        return None
-    done = subprocess.run(["make", ".venv/ready-build"], cwd=checkout, capture_output=True, text=True)
+    command = ["make", "--old-file=.venv/ready", ".venv/ready-build"]  # the members are using the former
+    done = subprocess.run(command, cwd=checkout, capture_output=True, text=True)
     return f"mypy could not be installed:\n{done.stderr.strip()}" if done.returncode else None
 
 

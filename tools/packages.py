@@ -7,9 +7,12 @@ it is told where to get packages, for example with `index-url`, and also if uv f
 
 from __future__ import annotations
 
+import fcntl
 import re
+import shutil
 import subprocess
 import sys
+import sysconfig
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
@@ -20,7 +23,23 @@ _OWN_SOURCE: Final = re.compile(r"^\S+\.((extra-)?index-url|no-index|no-binary|p
 
 
 def install(lock: Path) -> int:
-    """Returns the exit code."""
+    """Returns the exit code. It waits for another installation, such as that in the background of `make run`."""
+    packages = Path(sysconfig.get_path("purelib"))
+    with (packages / ".installing").open("w") as only_one:
+        fcntl.flock(only_one, fcntl.LOCK_EX)
+        _forget_unfinished(packages)
+        return _install_missing(lock)
+
+
+def _forget_unfinished(packages: Path) -> None:
+    """Lets a package be installed again if Ctrl-C has left only a part of it. pip and uv take it for installed as soon
+    as it has metadata. But both write the file INSTALLER only after all its modules and scripts."""
+    for metadata in packages.glob("*.dist-info"):
+        if not (metadata / "INSTALLER").exists():
+            shutil.rmtree(metadata)
+
+
+def _install_missing(lock: Path) -> int:
     configuration = subprocess.run([*_PIP, "config", "list"], capture_output=True, text=True).stdout
     if not _OWN_SOURCE.search(configuration) and _install_with_uv(lock):
         return 0

@@ -29,7 +29,7 @@ START_SECONDS = 60.0
 ENDLESS_BUILD = """
 import time
 
-missing_requirement = missing_mypy = lambda: None
+missing_requirement = lambda: None
 
 if __name__ == "__main__":
     time.sleep(1000)
@@ -56,7 +56,7 @@ def checkout(tmp_path: Path) -> tuple[Path, list[str]]:
     ports = dict(zip(PORTS, map(str, free_ports(len(PORTS))), strict=True))
     procfile = re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda found: ports[found.group()], (CHECKOUT / "Procfile").read_text())
     (tmp_path / "Procfile").write_text(procfile)
-    for name in ("Makefile", "raft", "cluster", "etcdpy", "tools"):
+    for name in ("Makefile", "requirements.txt", "raft", "cluster", "etcdpy", "tools"):
         (tmp_path / name).symlink_to(CHECKOUT / name)
     (tmp_path / "setup.py").write_text(ENDLESS_BUILD)
     (tmp_path / ".venv").symlink_to(Path(sys.executable).parents[1])

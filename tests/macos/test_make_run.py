@@ -20,9 +20,7 @@ NEWER_THAN_MAKE_3_81 = (
     r"\b(private|undefine) |\.ONESHELL|\.SHELLFLAGS|\.RECIPEPREFIX|\.WAIT|&:|^\w+ *(!|::)=|\$\((file|let) "
 )
 NEWER_THAN_BASH_3_2 = r"&>>|\|&|;;?&|wait -[nfp]|mapfile|readarray|coproc|declare -[An]|BASHPID|\$\{\w+[,^@]"
-SETUP = (
-    "import time\nmissing_requirement = missing_mypy = lambda: None\nif __name__ == '__main__':\n    time.sleep(1000)\n"
-)
+SETUP = "import time\nmissing_requirement = lambda: None\nif __name__ == '__main__':\n    time.sleep(1000)\n"
 
 
 @pytest.mark.parametrize("newer", [NEWER_THAN_MAKE_3_81, NEWER_THAN_BASH_3_2], ids=["make", "bash"])
@@ -39,7 +37,7 @@ def test_make_run_starts_a_cluster_that_makes_snapshots_and_stops_at_ctrl_c(mac)
     ports = {port: str(free_port()) for port in set(re.findall(r"(?<=127\.0\.0\.1:)\d+", procfile))}
     (folder / "Procfile").write_text(re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda found: ports[found[0]], procfile))
     (folder / "setup.py").write_text(SETUP)
-    for name in ("Makefile", "raft", "cluster", "etcdpy", "tools", "examples"):
+    for name in ("Makefile", "requirements.txt", "raft", "cluster", "etcdpy", "tools", "examples"):
         (folder / name).symlink_to(CHECKOUT / name)
     (folder / ".venv").symlink_to(Path(sys.executable).parents[1])
     (folder / "bin").mkdir()

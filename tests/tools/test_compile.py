@@ -44,7 +44,7 @@ SOURCES = {
 SETUP = """
 import os, pathlib, sys, sysconfig, time
 
-missing_requirement = missing_mypy = lambda: None
+missing_requirement = lambda: None
 
 if __name__ == "__main__":
     suffix = sysconfig.get_config_var("EXT_SUFFIX")
@@ -58,7 +58,7 @@ if __name__ == "__main__":
 
 @pytest.fixture
 def checkout(tmp_path: Path) -> Path:
-    for name, source in {**SOURCES, "setup.py": SETUP}.items():
+    for name, source in {**SOURCES, "setup.py": SETUP, "Makefile": ".venv/ready-build:"}.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(source)
     return tmp_path
@@ -205,8 +205,7 @@ def test_without_a_compiler_only_an_optional_build_succeeds(checkout, monkeypatc
     assert capsys.readouterr().out.endswith(": no compiler\n")
 
 
-def test_a_build_in_the_background_first_installs_mypy(checkout):
-    (checkout / "setup.py").write_text(SETUP + "missing_mypy = lambda: 'missing'")
+def test_a_build_in_the_background_first_completes_the_installation_even_if_mypy_is_there(checkout):
     (checkout / "Makefile").write_text(".venv/ready-build:\n\t@echo no network >&2; false\n")
     with command(checkout, "--in-background") as building:
         assert "mypy could not be installed:\nno network" in building.communicate(timeout=60)[0]
