@@ -89,6 +89,22 @@ def test_uv_does_not_answer_a_request_for_compiled_modules_with_its_plain_wheel(
     assert (ended.returncode, "a C compiler (absent) is missing" in ended.stderr) == (1, True)
 
 
+@pytest.mark.parametrize("installer", ["pip", "uv pip"])
+def test_the_manual_s_command_for_a_git_url_compiles_also_after_a_plain_installation(installer, dist, tmp_path):
+    succeed("tar", "--extract", "--strip-components=1", "--file", *dist.glob("*.tar.gz"), cwd=tmp_path)
+    commit = "git init && git add . && git -c user.name=a -c user.email=a@example.com commit --no-gpg-sign -m all"
+    succeed("sh", "-c", commit, cwd=tmp_path)
+    manual = (ROOT / "docs/install.md").read_text()
+    url = re.search(r"`(file:\S+)/PATH`", manual)[1] + str(tmp_path)
+    *flags, wanted = shlex.split(re.search(r"ETCDPY_COMPILE=1 pip install (.*git\+URL')", manual)[1])
+    quick = "--no-deps", "--no-build-isolation", "--no-compile", "--target=installed"
+    command = sys.executable, "-m", *installer.split(), "install", *quick, wanted.replace("URL", url)
+    caches = {"PIP_CACHE_DIR": str(tmp_path / "cache"), "UV_CACHE_DIR": str(tmp_path / "cache")}
+    succeed(*command, cwd=tmp_path, **caches)
+    ended = run(*command, *flags, cwd=tmp_path, ETCDPY_COMPILE="1", CC="absent", **caches)
+    assert (ended.returncode, "a C compiler (absent) is missing" in ended.stderr) == (1, True)
+
+
 ARGUMENTS = {
     "snapshot save": "file",
     "snapshot status": "README",
