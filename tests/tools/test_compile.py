@@ -187,6 +187,14 @@ def test_no_other_request_for_compiled_modules_gives_plain_ones():
     assert (code, "run `make compiled`" in said) == (1, True)
 
 
+@pytest.mark.parametrize("asked", ["0", "1"])
+def test_pip_is_told_to_get_mypy_only_for_compiling(asked, monkeypatch):
+    names = runpy.run_path(str(ROOT / "setup.py"))
+    monkeypatch.setenv("ETCDPY_COMPILE", asked)
+    monkeypatch.setattr(sys, "argv", ["setup.py", "egg_info"])
+    assert names["arguments"]() == ({"setup_requires": [names["MYPY"]]} if asked == "1" else {})
+
+
 def test_only_the_tested_series_of_mypy_compiles(tmp_path, monkeypatch):
     names = runpy.run_path(str(ROOT / "setup.py"))
     assert names["missing_mypy"]() is None

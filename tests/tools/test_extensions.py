@@ -1,10 +1,14 @@
 """The parts of the C code, and how many of them compile at once."""
 
 import random
+import threading
+from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
+from setuptools import Distribution, Extension
 
-from tools.extensions import PART_BYTES, in_parts
+from tools.extensions import PART_BYTES, BuildInParts, in_parts
 from tools.jobs import jobs
 
 GIB = 1 << 30
@@ -41,3 +45,25 @@ def test_the_compilers_fit_a_container_on_a_large_host(files, expected, tmp_path
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"{text}\n")
     assert jobs(tmp_path) == expected
+
+
+def test_as_many_compilers_as_fit_run_side_by_side_and_all_parts_are_linked(tmp_path, monkeypatch, capsys):
+    def compile_part(files, *_, **__):
+        compilers.add(threading.get_ident())
+        together.wait(20)
+        return [Path(*files).read_text()]
+
+    compilers, together = set(), threading.Barrier(3)
+    names = [*(f"__native_{letter}.c" for letter in "abcde"), "runtime.c"]
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("tools.extensions.jobs", lambda: 3)
+    monkeypatch.setattr("tools.extensions.PART_BYTES", 1)
+    Path("build").mkdir()
+    for name in names:
+        Path("build", name).write_text(";")
+    library, command = Extension("library", [f"build/{name}" for name in names]), BuildInParts(Distribution())
+    command.extensions, command.compiler, command.build_extension = [library], Mock(compile=compile_part), Mock()
+    command.build_extensions()
+    assert len(compilers) == 3
+    assert (library.sources, library.extra_objects) == ([], [f'#include "{name}"\n' for name in names])
+    assert "6 of 6 parts are compiled" in capsys.readouterr().out
