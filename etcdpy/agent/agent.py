@@ -17,6 +17,7 @@ from etcdpy.agent.directory import Directory, Role, State, replace_file
 from etcdpy.agent.errors import AgentError, Removed, Unreachable
 from etcdpy.agent.member_host import MemberHost, renew_at_start
 from etcdpy.agent.problems import Problem
+from etcdpy.agent.silence import SilentHosts
 from etcdpy.agent.starting import Options
 from etcdpy.agent.status import tolerance
 from etcdpy.agent.store import REPORT_TTL, Member, Store
@@ -167,6 +168,12 @@ class Agent:
         self._routines = [*map(self._tasks.start, routines)]
         if self._member:  # a few hosts are enough
             self._routines.append(self._tasks.start(Sweeper(self._store.v2, SERVICES).run()))
+            self._routines.append(self._tasks.start(self._remove_silent_hosts()))
+
+    async def _remove_silent_hosts(self) -> None:
+        """Through its own member: a watch on the silent host's would take that silence for an outage."""
+        async with Store(self._directory, [self._state.address]) as local:
+            await SilentHosts(local.v2).run()
 
     async def _read_from_quorum(self) -> None:
         """For the image's health check, which knows only this error."""
@@ -230,17 +237,21 @@ class Agent:
     async def _keep_reporting(self) -> None:
         try:
             while True:
-                await asyncio.sleep(UPKEEP_SECONDS)
-                await self._report()
+                is_stored = await self._report()
+                await asyncio.sleep(UPKEEP_SECONDS if is_stored else FOLLOW_SECONDS)
         finally:
             with suppress(EtcdError, TimeoutError):
                 await asyncio.wait_for(self._store.withdraw_report(self._state.name), FAREWELL_SECONDS)
 
-    async def _report(self) -> None:
+    async def _report(self) -> bool:
+        """Returns whether the store has it."""
         report = {"version": __version__, "registrar": self._registrar.why_not_ready() or ""}
         is_compiled = self._member.supervisor.is_compiled if self._member else None
         with suppress(EtcdError):  # `_follow` logs a lost cluster, and a full store must not keep it from being ready
-            await self._store.report(self._state.name, {**report, "compiled": is_compiled})
+            if not await self._store.report(self._state.name, {**report, "compiled": is_compiled}):
+                self._registrar.restore_entries()  # the others have taken this host for silent
+            return True
+        return False
 
     async def _keep_up(self) -> None:
         contacted_at = -math.inf

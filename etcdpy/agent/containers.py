@@ -12,6 +12,7 @@ from etcdpy.client import AsyncClient, KeyNotFound
 from etcdpy.registry.containers.daemon import StaleSocket
 from etcdpy.registry.containers.entries import Layout
 from etcdpy.registry.containers.leftovers import read_claims, remove_claimed
+from etcdpy.registry.containers.names import Naming
 from etcdpy.registry.containers.registrar import Registrar
 from etcdpy.registry.containers.services import Rules
 from etcdpy.registry.formats import SERVICES, Format
@@ -19,8 +20,20 @@ from etcdpy.registry.formats import SERVICES, Format
 DOCKER: Final = "unix:///var/run/docker.sock"
 
 
+def witness_of(name: str) -> str:
+    """Marks the claims of a host. So it takes its entries along to a new address, and others can find them."""
+    return f"agent:{name}"
+
+
 def registrar_of(etcd: AsyncClient, state: State) -> Registrar:
-    rules = Rules(state.name, state.address, is_forced=True, label_tags=("traefik",))
+    rules = Rules(
+        state.name,
+        state.address,
+        is_forced=True,
+        label_tags=("traefik",),
+        naming=Naming.IDENTITY_AND_IMAGE if state.has_image_names else Naming.IDENTITY,
+        witness=witness_of(state.name),
+    )
     return Registrar(etcd, rules, Layout(SERVICES, Format.JSON))
 
 
@@ -36,8 +49,8 @@ async def register(registrar: Registrar) -> None:
 
 async def remove_services(etcd: AsyncClient, state: State) -> None:
     """By the registrar's claims, which also name what an earlier start of the agent has left."""
-    for key in await read_claims(etcd, SERVICES):
-        if key.endswith(f"@{state.address}"):
+    for key, claims in (await read_claims(etcd, SERVICES)).items():
+        if witness_of(state.name) in claims or key.endswith(f"@{state.address}"):
             await remove_claimed(etcd, key, ())
             with suppress(KeyNotFound):
                 await etcd.delete(key)

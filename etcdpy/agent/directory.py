@@ -55,6 +55,8 @@ class State:
     """The host goes back to it if it returns: at boot, another network may only have been faster."""
     is_address_provisional: bool = False
     """The first host began without a default route, perhaps at boot, and no other host depends on its address yet."""
+    has_image_names: bool = False
+    """Whether containers are also found by the names of their images. A directory of 0.6.0 begins with them."""
 
     @property
     def others(self) -> list[str]:
@@ -110,7 +112,7 @@ class Directory:
         try:
             fields = json.loads(self.state.read_bytes())
             known = {name: value for name, value in fields.items() if name in State.__annotations__}
-            return State(**known | {"role": Role(fields["role"])})
+            return State(**{"has_image_names": True} | known | {"role": Role(fields["role"])})
         except FileNotFoundError:
             return State("", "") if self._former_state.exists() else None
         except (ValueError, TypeError, KeyError, AttributeError):

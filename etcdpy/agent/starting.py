@@ -49,12 +49,21 @@ class Options(NamedTuple):
     token: Token | None = None
     name: str | None = None
     address: str | None = None
+    image_names: bool | None = None
+    """With None, the directory decides."""
 
 
 async def start(directory: Directory, options: Options, ports_at: Callable[[str], Sequence[Port]]) -> State:
     """`ports_at` gives the ports that the caller needs on a host with this address. Raises AgentError."""
     state = await _enter(directory, options, ports_at)
     _note_starter(directory, options)
+    if options.image_names not in (None, state.has_image_names):
+        directory.save(state := replace(state, has_image_names=bool(options.image_names)))
+    if state.has_image_names and not options.image_names:
+        log.warning(
+            "containers are also found by the names of their images, as in version 0.6.0, so unrelated ones can share a"
+            " name. To end that, start this agent once with --no-image-names"
+        )
     return state
 
 
@@ -237,7 +246,8 @@ def _accept(directory: Directory, state: State, token: Token, granted: wire.Mess
         replace_file(directory.authority.key, granted["authority_key"].encode())
         replace_file(directory.roster, json.dumps(granted["hosts"]).encode())
     role = Role.LEARNER if token.is_for_member else Role.PLAIN
-    state = State(state.name, state.address, role, granted["voters"], granted["learners"], token.digest)
+    state = replace(state, role=role, voters=granted["voters"], learners=granted["learners"], token=token.digest)
+    state.lost_address, state.is_address_provisional = "", False
     directory.save(state)
     return state
 

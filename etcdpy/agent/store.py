@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple, Self
 
 from etcdpy.agent.addresses import address_in, client_url, peer_url
 from etcdpy.agent.directory import Directory
-from etcdpy.client import AsyncClient, EtcdError, KeyExists, KeyNotFound, membership, v3
+from etcdpy.client import AsyncClient, EtcdError, KeyExists, KeyNotFound, Unavailable, UnknownOutcome, membership, v3
 
 TOKENS: Final = "/_agent/tokens"
 JOINING: Final = "/_agent/joining"
@@ -120,8 +120,15 @@ class Store:
 
     # What each running agent says about itself, for `status`
 
-    async def report(self, name: str, report: dict[str, Any]) -> None:
-        await self.v2.set(f"{REPORTS}/{name}", json.dumps(report), ttl=REPORT_TTL)
+    async def report(self, name: str, report: dict[str, Any]) -> bool:
+        """Returns whether the previous one was still there."""
+        try:
+            return (await self.v2.set(f"{REPORTS}/{name}", json.dumps(report), ttl=REPORT_TTL)).previous is not None
+        except (Unavailable, UnknownOutcome):
+            raise
+        except EtcdError:  # a full store refuses a new value, and the host must not seem silent
+            await self.v2.refresh(f"{REPORTS}/{name}", REPORT_TTL)
+            return True
 
     async def report_index(self, name: str) -> int:
         """It rises with each report. Raises KeyNotFound without one."""

@@ -194,6 +194,12 @@ def _http_address(text: str) -> Address:
 @click.option(
     "--metrics-listen", metavar="IP:PORT", callback=_parsed(_http_address), help="Serve /metrics and /readyz here."
 )
+@click.option(
+    "--image-names/--no-image-names",
+    default=None,
+    help="Also find containers by the names of their images. The directory remembers it.  [default: only if it is from"
+    " version 0.6.0]",
+)
 def run(
     directory: Directory,
     token: str | None,

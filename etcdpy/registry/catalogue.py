@@ -9,6 +9,7 @@ from weakref import WeakSet
 from etcdpy.registry.formats import read
 from etcdpy.registry.instance import PASSING, Instance
 from etcdpy.registry.maintenance import marked
+from etcdpy.registry.naming import Owners, bids_of
 
 
 def read_instance(
@@ -25,6 +26,9 @@ class Catalogue:
         """For each service its instances, by key."""
         self._names: dict[str, str] = {}
         """The service of each key."""
+        self._stored: dict[str, Instance] = {}
+        """Also the instances in the directory of a name that belongs to others."""
+        self._owners = Owners()
         self._readers: WeakSet[Changes] = WeakSet()
 
     @property
@@ -44,6 +48,15 @@ class Catalogue:
         return changes
 
     def put(self, key: str, entry: Instance | None) -> None:
+        """Only the bids for the name in the key count, because a reader may follow just that directory."""
+        self._stored.pop(key, None)
+        if entry:
+            self._stored[key] = entry
+        bids = [bid for bid in bids_of(entry) if bid.name == entry.name] if entry else []
+        for changed in (*self._owners.put(key, bids), key):
+            self._show(changed, self._stored[changed] if self._owners.owned_by(changed) else None)
+
+    def _show(self, key: str, entry: Instance | None) -> None:
         if entry:
             self._names[key] = entry.name
             self._services.setdefault(entry.name, {})[key] = entry

@@ -81,6 +81,10 @@ class Entry:
         """The next `update` tries to write a key that is taken. With `replaces`, it takes it over."""
         self._replaces, self._due_at = replaces, 0.0
 
+    def make_due(self) -> None:
+        """The next `update` refreshes the entry, and so notices its loss."""
+        self._due_at = 0.0
+
     def update(self) -> Flow[float]:
         """Brings the store up to date. Returns the time in seconds until the next call. It logs errors, because the
         program must go on without its registry."""

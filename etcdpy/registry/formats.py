@@ -17,7 +17,7 @@ from collections.abc import Iterable
 from enum import StrEnum
 from typing import Any, Final, NamedTuple, Self
 
-from etcdpy.registry.instance import CRITICAL, PASSING, Instance, split_port, with_port
+from etcdpy.registry.instance import CRITICAL, PASSING, Bid, Instance, Reason, split_port, with_port
 
 SERVICES: Final = "/services"
 SKYDNS: Final = "/skydns"
@@ -81,6 +81,12 @@ def id_with(id: str, addition: str) -> str:
     return f"{stem}-{addition}{id[len(stem) :]}"
 
 
+def container_in(id: str) -> str:
+    """The container's name in one of registrator's ids. Empty for other ids."""
+    match = _CONTAINER_ID.fullmatch(id)
+    return match[1] if match else ""
+
+
 def plain_names(name: str, id: str) -> list[str]:
     """The names by which users know a container, whatever its ports: its own, and that of its service without the
     port. They are `front` and `web` for the instance `host:front:80` of the service `web-80`."""
@@ -115,6 +121,8 @@ def write(instance: Instance, format: Format) -> str:
         fields["registered"] = instance.registered
     if instance.unpublished:
         fields["unpublished"] = instance.unpublished
+    if instance.bids:
+        fields["names"] = instance.bids
     return json.dumps(fields, ensure_ascii=False)
 
 
@@ -165,7 +173,18 @@ def _read_json(name: str, id: str, fields: dict[str, Any]) -> Instance | None:
     if not is_valid or not address:
         return None
     place = address, fields["port"], protocol
-    return Instance(name, id, *place, tags, attributes, health, host, registered, tuple(unpublished))
+    bids = _read_bids(fields.get("names", ()), name)
+    return Instance(name, id, *place, tags, attributes, health, host, registered, tuple(unpublished), bids=bids)
+
+
+def _read_bids(rows: Any, service: str) -> tuple[Bid, ...]:
+    """Empty if they are invalid, or if the entry was copied to the directory of another service."""
+    try:
+        bids = tuple(Bid(name, Reason(reason), owner) for name, reason, owner in rows)
+    except (TypeError, ValueError):
+        return ()
+    is_valid = all(bid.name and _are_texts(*bid) for bid in bids)
+    return bids if is_valid and any(bid.name == service for bid in bids) else ()
 
 
 def _read_skydns(name: str, id: str, fields: dict[str, Any]) -> Instance | None:

@@ -4,11 +4,33 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
+from enum import StrEnum
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 Health: TypeAlias = Literal["passing", "critical"]
 PASSING: Final = "passing"
 CRITICAL: Final = "critical"
+
+
+class Reason(StrEnum):
+    """Why an instance has a name, from the strongest reason to the weakest. See `naming.py`."""
+
+    UNSTATED = "unstated"
+    CHOSEN = "chosen"
+    COMPOSE = "compose"
+    PART = "part"
+    """A tag or an id before the name of a service, in DNS."""
+    CONTAINER = "container"
+    ALIAS = "alias"
+    """The name of a container whose service has another one."""
+    IMAGE = "image"
+
+
+class Bid(NamedTuple):
+    name: str
+    reason: Reason
+    service: str = ""
+    """Tells apart the services that have the same reason. Empty if the name itself makes them one service."""
 
 
 class Notes(NamedTuple):
@@ -42,6 +64,8 @@ class Instance:
     """The reason why an operator has disabled the instance, which may be empty. None if it is enabled."""
     notes: Notes = field(default=Notes(), compare=False, repr=False)
     """Only a registrar has them."""
+    bids: tuple[Bid, ...] = field(default=(), repr=False)
+    """All names of a container that an agent has registered, each with its reason."""
 
     @property
     def published_attributes(self) -> dict[str, str]:
@@ -51,7 +75,7 @@ class Instance:
 def fields_of(instance: Instance) -> dict[str, Any]:
     """The fields that `etcdpyctl service` and the web UI show. Only a disabled instance has `maintenance`."""
     fields = asdict(instance)
-    del fields["unpublished"], fields["notes"]
+    del fields["unpublished"], fields["notes"], fields["bids"]
     if instance.maintenance is None:
         del fields["maintenance"]
     return fields

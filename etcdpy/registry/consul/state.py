@@ -6,11 +6,13 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Collection
+from dataclasses import replace
 from typing import Final
 
 from etcdpy.registry.consul.documents import Listing
 from etcdpy.registry.consul.hosts import Claim, Hosts
 from etcdpy.registry.instance import Instance
+from etcdpy.registry.naming import Owners, bids_of
 
 EVERYTHING: Final = ""
 """In the place of a service's name, it stands for the whole catalog."""
@@ -20,7 +22,8 @@ REMEMBERED: Final = 10_000
 
 
 class State:
-    """Names of services match in either case, as in Consul."""
+    """Names of services match in either case, as in Consul. An instance is found by each name that it owns. The whole
+    catalog has it once, under the first of them, so that no program scrapes it twice."""
 
     def __init__(self) -> None:
         self.is_complete = False
@@ -29,6 +32,10 @@ class State:
         self._listings: dict[str, Listing] = {}
         """By key."""
         self._services: dict[str, dict[str, Listing]] = {}
+        self._stored: dict[str, Instance] = {}
+        self._names: dict[str, list[str]] = {}
+        """For each key, where it is in `_services`."""
+        self._owners = Owners()
         self._hosts = Hosts()
         self._unknown_index = _clock()
         """The index of each service that isn't in `_indexes`."""
@@ -43,27 +50,44 @@ class State:
 
     def put(self, key: str, entry: Instance | frozenset[Claim] | None) -> None:
         if isinstance(entry, Instance) or (entry is None and key not in self._hosts):
-            self._list(key, entry)
-            return
-        for claimed in self._hosts.put(key, entry or frozenset()):
-            if listing := self._listings.get(claimed):
-                self._list(claimed, listing.instance)
-
-    def _list(self, key: str, entry: Instance | None) -> None:
-        old = self._listings.get(key)
-        instance = entry or (old.instance if old else None)
-        host = self._hosts.address(key, entry) if entry else ""
-        if instance is None or (old and (old.instance, old.host_address) == (entry, host)):
-            return
-        name, index = instance.name.lower(), max(self.index() + 1, _clock())
-        service = self._services.setdefault(name, {})
-        if entry:
-            service[key] = self._listings[key] = Listing(entry, old.created if old else index, index, host)
+            self._stored.pop(key, None)
+            if entry:
+                self._stored[key] = entry
+            changed = {key, *self._owners.put(key, bids_of(entry) if entry else ())}
         else:
-            del service[key], self._listings[key]
-        if not service:
-            del self._services[name]
-        for changed in (name, EVERYTHING):
+            changed = self._hosts.put(key, entry or frozenset())
+        for one in changed:
+            self._list(one)
+
+    def _under_its_names(self, key: str) -> dict[str, Instance]:
+        """The name in the key comes first. With registrator's rules, it is the only one."""
+        entry, owned = self._stored.get(key), self._owners.owned_by(key)
+        if entry is None:
+            return {}
+        found = {entry.name.lower(): entry} if entry.name.lower() in owned else {}
+        return found | {name: replace(entry, name=name) for name in owned if entry.bids and name not in found}
+
+    def _list(self, key: str) -> None:
+        old = {name: self._services[name][key] for name in self._names.get(key, ())}
+        new, first = self._under_its_names(key), self._listings.get(key)
+        host = self._hosts.address(key, self._stored[key]) if new else ""
+        if new == {name: one.instance for name, one in old.items()} and (not first or first.host_address == host):
+            return
+        index = max(self.index() + 1, _clock())
+        for name, instance in new.items():
+            self._services.setdefault(name, {})[key] = Listing(instance, first.created if first else index, index, host)
+        for name in old.keys() - new.keys():
+            del self._services[name][key]
+            if not self._services[name]:
+                del self._services[name]
+        if new:
+            self._names[key], self._listings[key] = [*new], self._services[next(iter(new))][key]
+        else:
+            del self._names[key], self._listings[key]
+        self._announce({*old, *new, EVERYTHING}, index)
+
+    def _announce(self, names: Collection[str], index: int) -> None:
+        for changed in names:
             self._indexes[changed] = index
             for waiter in self._waiters.pop(changed, ()):
                 if not waiter.done():

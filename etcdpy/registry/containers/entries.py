@@ -85,6 +85,10 @@ class Entries:
         """A deleted entry is noticed at its next refresh. For the entries from now on, this is within the time."""
         self._refresh = refresh_within(seconds, self._layout.ttl, self._layout.refresh)
 
+    def refresh_now(self) -> None:
+        for kept in self._kept.values():
+            kept.refresh_now()
+
     async def begin(
         self,
         daemon: str,

@@ -63,6 +63,10 @@ class Kept:
         if value != self._entry.value:
             self._change(value)
 
+    def refresh_now(self) -> None:
+        self._entry.make_due()
+        self._changed.set()
+
     def remove(self) -> None:
         if self._entry.value is not None:
             log.info("%s: removed", self.key)

@@ -47,7 +47,7 @@ class Registrar:
         self._rules = replace(rules, stores_details=layout.format is Format.JSON)
         self._layout = layout
         self._changed = asyncio.Event()
-        v2 = Entries(etcd, layout, self._changed.set)
+        self._v2 = v2 = Entries(etcd, layout, self._changed.set)
         self._entries = V3Entries(etcd, layout.v3, v2 if layout.v3.v2_prefix else None) if layout.v3 else v2
         self._checks = Checks(self._changed.set)
         self._leaves_failed = leaves_failed
@@ -97,6 +97,10 @@ class Registrar:
         """Leaves all entries to their TTL, or to the next registrar."""
         self._checks.close()
         self._entries.leave_all()
+
+    def restore_entries(self) -> None:
+        """Writes the v2 entries that others have removed, without waiting for their next refresh."""
+        self._v2.refresh_now()
 
     def why_not_ready(self) -> str | None:
         """None while it follows the daemon and reaches the cluster."""
@@ -177,7 +181,8 @@ class Registrar:
 
     def _witnesses(self) -> list[str]:
         """The running containers, the oldest first. A copy of this machine has them, too, but not their start."""
-        return sorted(f"{one.started}:{one.id}" for one in self._containers.values() if one.started)
+        running = sorted(f"{one.started}:{one.id}" for one in self._containers.values() if one.started)
+        return [self._rules.witness, *running] if self._rules.witness else running
 
     async def _remove_registrators(self, resync: float) -> None:
         await self._entries.remove_registrators(self._rules.host)

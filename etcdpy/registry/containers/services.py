@@ -1,4 +1,4 @@
-"""The services of containers: registrator's rules for names, ids and tags.
+"""The services of containers: registrator's rules for ids and tags.
 
 A container is somebody else's input. What it says has an effect only on its own instances."""
 
@@ -7,12 +7,12 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from posixpath import normpath
 from typing import Final, NamedTuple
 
 from etcdpy.registry.containers import traefik
 from etcdpy.registry.containers.container import Container, Port
 from etcdpy.registry.containers.ignored import ignored_settings
+from etcdpy.registry.containers.names import Naming, names_of, relative
 from etcdpy.registry.containers.places import Place, place_of
 from etcdpy.registry.containers.plans import Plan, read_plan
 from etcdpy.registry.containers.settings import ContainerSettings, Settings
@@ -22,7 +22,6 @@ from etcdpy.registry.instance import CRITICAL, PASSING, Instance, Notes
 TAG: Final = re.compile(r"(?:\\,|[^,])+")
 """Commas separate tags. A backslash makes a comma part of a tag."""
 ADDRESS: Final = re.compile(r"[0-9a-fA-F:.]{2,45}|([\w-]{1,63}\.){0,8}[\w-]{1,63}\.?", re.ASCII)
-COMPOSE_SERVICE: Final = "com.docker.compose.service"
 LONGEST_NAME: Final = 255
 """In bytes, for the name of a service and for an id."""
 MOST_PORTS: Final = 1024
@@ -59,6 +58,9 @@ class Rules:
     """Whether the entries have tags and attributes."""
     ipv6: str = ""
     """The host's IPv6 address beside `address`."""
+    naming: Naming = Naming.REGISTRATOR
+    witness: str = ""
+    """Stands for this host in its claims, whatever its address and its containers are."""
 
 
 class _Service(NamedTuple):
@@ -161,16 +163,24 @@ def _services(
     if not ports and settings.wants_service({port.number for port in places}):
         warn(f"not registered, because {_why_no_instance(container, places, rules)}")
     places = {port: places[port] for port in ports[:MOST_PORTS]}
-    names = {port: _names(container, port, settings.of(port.number), has_siblings) for port in places}
+    names = {
+        port: names_of(container, settings.of(port.number), rules.naming, has_siblings=has_siblings) for port in places
+    }
     taken = {name for name, _ in names.values()}
     tags = {} if settings.of(0).get("ignore") else _label_tags(container, places, settings, rules, warn)
     checks = 0
     for port, place in places.items():
         own = settings.of(port.number)
-        name, plain = names[port]
+        name, bids = names[port]
         # A plain name that is also one of the container's services would answer while that service is critical.
-        notes = Notes(place.ipv6, tuple(sorted({container.name, plain} - taken)))
-        instance = replace(_instance(container, name, port, place, own, tags.get(port, ()), rules), notes=notes)
+        bids = [
+            bid for bid in bids if bid.name == name or (bid.name not in taken and 0 < len(bid.name) <= LONGEST_NAME)
+        ]
+        instance = replace(
+            _instance(container, name, port, place, own, tags.get(port, ()), rules),
+            notes=Notes(place.ipv6, tuple(sorted({bid.name for bid in bids} - {name}))),
+            bids=() if rules.naming is Naming.REGISTRATOR else tuple(bids),
+        )
         if not _is_valid_key(instance.name, instance.id):
             warn(f"not registered: the name {instance.name[:80]!r} and the id {instance.id[:80]!r} make no valid key")
             continue
@@ -268,13 +278,6 @@ def _label_tags(
     return {port: [*common, *routed.get((port.number, port.protocol), ())] for port in places}
 
 
-def _names(container: Container, port: Port, settings: Settings, has_siblings: bool) -> tuple[str, str]:
-    """The name of the service, and the same without the number of the port."""
-    plain = settings.get("name") or _default_name(container)
-    name = plain if "name" in settings.special or not has_siblings else f"{plain}-{port.number}"
-    return _relative(name), _relative(plain)
-
-
 def _instance(
     container: Container,
     name: str,
@@ -290,7 +293,7 @@ def _instance(
     attributes = settings.attributes
     return Instance(
         name,
-        _relative(id),
+        relative(id),
         place.address,
         place.port,
         port.protocol,
@@ -303,20 +306,8 @@ def _instance(
     )
 
 
-def _default_name(container: Container) -> str:
-    """`web` for the image `host:5000/team/web:1.2`."""
-    if container.has_unnamed_image:
-        return container.labels.get(COMPOSE_SERVICE) or container.name
-    return container.image.partition("@")[0].rpartition("/")[2].partition(":")[0]
-
-
 def _tags(text: str) -> Iterator[str]:
     return (tag.replace("\\,", ",") for tag in TAG.findall(text))
-
-
-def _relative(path: str) -> str:
-    """A container must not write outside the directory of the services, so `..` has no effect."""
-    return normpath(f"/{path}").strip("/")
 
 
 def _is_valid_key(name: str, id: str) -> bool:

@@ -5,9 +5,11 @@ A passing instance `ID` of the service `web`, with the tag `v2` and the address 
 | name | records |
 |---|---|
 | `web`, `ID.web`, `v2.web`, `_web._tcp` | its address, SRV and TXT |
-| `front`, `_front._tcp` | the same for a container that is called `front`, unless a service has this name |
+| `front`, `_front._tcp` | the same for each further name, such as that of its container `front` |
 | `10-0-0-1.addr` | its address. SRV records point to this name, because an id may be no valid name for a host. |
 | `1.0.0.10.in-addr.arpa` | PTR with the name `web` |
+
+It gets none of the names that belong to others (`registry/naming.py`).
 
 SkyDNS records can be at any depth: `/skydns/internal/services/east/rails/1` has the names `1.rails.east`, `rails.east`
 and `east`. The domain itself has the records of entries without a directory, such as `/skydns/internal/services/x1`.
@@ -16,7 +18,7 @@ A part of the key that begins with `_` hides the record from the names above it.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any, Final, NamedTuple
@@ -37,15 +39,14 @@ from etcdpy.registry.dns.wire import (
     service_record,
     text_record,
 )
-from etcdpy.registry.dns.zone import ADDRESSES, Entry, Fallback, Records
-from etcdpy.registry.formats import plain_names, read, skydns_fields
-from etcdpy.registry.instance import PASSING, Notes
+from etcdpy.registry.dns.zone import ADDRESSES, Entry, InProject, Records, Secondary
+from etcdpy.registry.formats import read, skydns_fields
+from etcdpy.registry.instance import PASSING, Bid, Instance, Reason
+from etcdpy.registry.naming import bids_of
 
 PRIORITY: Final = 10
 WEIGHT: Final = 100
 """SkyDNS's defaults, for entries without a priority or a weight."""
-
-NO_NOTES: Final = Notes()
 
 
 class Service(NamedTuple):
@@ -94,6 +95,19 @@ def _with_skydns(service: Service, fields: dict[str, Any]) -> Service:
     )
 
 
+def bids_in_dns(path: Sequence[str], instance: Instance | None) -> list[Bid]:
+    """With the names as DNS spells them. Most ids and many tags can be nobody else's name, and need no bid."""
+    name = _service_name(path)
+    if instance is None or _hidden_parts(path):
+        return []
+    if not path[1:]:
+        return [Bid(name, Reason.CHOSEN)]
+    own = [bid._replace(name=".".join(reversed(bid.name.split("/")))) for bid in bids_of(instance)]
+    above = [Bid(".".join(reversed(path[:end])), Reason.CHOSEN) for end in range(1, len(path) - 1)]
+    parts = [part for part in (instance.id, *instance.tags) if ":" not in part and "=" not in part]
+    return [*own, *above, *(Bid(f"{part}.{name}", Reason.PART) for part in parts)]
+
+
 class Encoder:
     """Encodes entries for a domain. `ttl` is the default for their records. With `all`, also critical instances."""
 
@@ -109,16 +123,22 @@ class Encoder:
         *,
         key_ttl: int | None = None,
         maintenance: str | None = None,
-        notes: Notes = NO_NOTES,
+        ipv6: str = "",
+        bids: Sequence[Bid] = (),
+        lost: Collection[str] = (),
     ) -> Entry:
-        """Returns an empty entry if DNS can't tell anything about it."""
+        """Returns an empty entry if DNS can't tell anything about it. `ipv6` is a second address. `lost` has the names
+        among the `bids` that belong to others, in lower case."""
         service = read_service(path, value, all=self._all)
+        in_project = [bid.name for bid in bids if bid.reason is Reason.COMPOSE and "." in bid.name]
+        entry: dict[bytes, Records] = dict.fromkeys(self._encoded(in_project), InProject())
         if service is None or not (maintenance is None or self._all):
-            return {}
+            return entry
         ttl = self._ttl_of(service, key_ttl)
         records: dict[int, list[bytes]] = {} if service.group is None else SkyRecords(service.group, len(path))
         records[TXT] = [*_text_records(service.texts, ttl)]
-        entry: dict[bytes, Records] = dict.fromkeys(self._names(path, service), records)
+        has_key_name = _service_name(path).lower() not in lost
+        entry |= dict.fromkeys(self._names(path, service, lost) if has_key_name else (), records)
         if not service.host:
             return entry
         address = _ip_address(service.host)
@@ -130,19 +150,22 @@ class Encoder:
         target = self._target(path, service, host)
         records[kind_of(where)] = [where]
         records[SRV] = [service_record(service.priority, service.weight, service.port, target, ttl)]
-        second = _ip_address(notes.ipv6) if notes.ipv6 and isinstance(address, IPv4Address) else None
+        second = _ip_address(ipv6) if ipv6 and isinstance(address, IPv4Address) else None
         if isinstance(second, IPv6Address):
             records[AAAA] = [address_record(second, ttl)]
         if service.is_mail:
             records[MX] = [record(MX, ttl, service.priority.to_bytes(2) + target)]
-        if path[1:] and not _hidden_parts(path):
-            plain = plain_names(_service_name(path), path[-1]) if notes.names is None else notes.names
-            names = self._encoded([*plain, *(f"_{one}._{service.protocol}" for one in plain)])
-            entry = dict.fromkeys(names, Fallback(records)) | entry
+        owned = [bid.name for bid in bids if bid.reason is not Reason.PART and bid.name.lower() not in lost]
+        further = [name for name in owned if name != _service_name(path)]
+        names = self._encoded([*further, *(f"_{name}._{service.protocol}" for name in further)])
+        entry = dict.fromkeys(names, Secondary(records)) | entry
+        entry |= dict.fromkeys(self._encoded({*in_project} & {*owned}), InProject(records))
         if address:
             entry[host] = {kind_of(where): [where]}
         if address and not _hidden_parts(path):
-            back = [record(PTR, ttl, one) for one in self._encoded([_service_name(path)])]
+            back = [
+                record(PTR, ttl, one) for one in self._encoded([_service_name(path)] if has_key_name else owned[:1])
+            ]
             for own in (address, second or address):
                 entry[encode_name(own.reverse_pointer)] = {PTR: back[-1:]}
         return entry
@@ -162,14 +185,15 @@ class Encoder:
         """A record's own TTL is at most that of its key, as in SkyDNS."""
         return min(service.ttl, key_ttl or LONGEST_TTL) or self._ttl
 
-    def _names(self, path: Sequence[str], service: Service) -> list[bytes]:
+    def _names(self, path: Sequence[str], service: Service, lost: Collection[str]) -> list[bytes]:
         hidden = _hidden_parts(path)
         own_and_above = [".".join(reversed(path[:end])) for end in range(hidden or 1, len(path) + 1)]
         if hidden:
             return [*self._encoded(own_and_above)]
         name = _service_name(path)
         aliases = [*(f"{tag}.{name}" for tag in service.tags), f"_{name}._{service.protocol}"]
-        return [*self._encoded([*own_and_above, *aliases]), *([] if path[1:] else [encode_name(self._domain)])]
+        kept = [one for one in (*own_and_above, *aliases) if one.lower() not in lost]
+        return [*self._encoded(kept), *([] if path[1:] else [encode_name(self._domain)])]
 
     def _name_of(self, address: IPv4Address | IPv6Address) -> str:
         return f"{address.exploded.replace('.', '-').replace(':', '-')}.{ADDRESSES}.{self._domain}"

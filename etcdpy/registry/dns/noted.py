@@ -1,22 +1,24 @@
-"""Joins the entries of containers with the notes of their registrars. Each of the two may arrive first."""
+"""Gives the zone each entry with the names that it owns, and with the notes of its registrar. Either may come first."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
 from etcdpy.registry.containers.leftovers import DIRECTORY, claims_in
 from etcdpy.registry.containers.notes import read_notes
 from etcdpy.registry.copy import Encode
-from etcdpy.registry.dns.entries import Encoder
+from etcdpy.registry.dns.entries import Encoder, bids_in_dns
 from etcdpy.registry.dns.zone import Entry, Zone
 from etcdpy.registry.formats import read
 from etcdpy.registry.instance import Notes, with_port
+from etcdpy.registry.naming import Owners
 
 
 class _Stored(NamedTuple):
-    """An entry that can be encoded again, with other notes."""
+    """An entry that can be encoded again, with other notes or names."""
 
     path: Sequence[str]
     value: str
@@ -34,6 +36,7 @@ class NotedZone:
         self._zone = zone
         self._encoder = encoder
         self._stored: dict[str, _Stored] = {}
+        self._owners = Owners()
         self._of_registrar: dict[str, dict[tuple[str, str], Notes]] = {}
         self._of_entry: dict[str, dict[tuple[str, str], Notes]] = {}
         """For the key of an entry, by its registrar and by the place that this one claims."""
@@ -64,6 +67,8 @@ class NotedZone:
         else:
             self._stored.pop(key, None)
             self._zone.put(key, entry)
+            for heir in self._owners.put(key, ()):
+                self._encode(heir)
 
     def _put_notes(self, registrar: str, new: dict[tuple[str, str], Notes]) -> None:
         old = self._of_registrar.pop(registrar, {})
@@ -80,11 +85,15 @@ class NotedZone:
 
     def _encode(self, key: str) -> None:
         path, value, encode = self._stored[key]
-        notes = Notes()
-        if key in self._of_entry and (instance := read("", "", value)):
+        notes, instance = Notes(), read("/".join(path[:-1]), path[-1], value)
+        if key in self._of_entry and instance:
             own = with_port(instance.address, instance.port)
             notes = next((one for (_, place), one in self._of_entry[key].items() if place == own), notes)
-        self._zone.put(key, encode(path, value, notes=notes))
+            instance = replace(instance, notes=notes)
+        bids = bids_in_dns(path, instance)
+        for rival in self._owners.put(key, bids):
+            self._encode(rival)
+        self._zone.put(key, encode(path, value, ipv6=notes.ipv6, bids=bids, lost=self._owners.lost_by(key)))
 
 
 def _read_claims(below: str, path: Sequence[str], value: str, **_: object) -> _Registrar:

@@ -74,9 +74,14 @@ OWN: Final = ""
 """The key for the records of the domain itself and of its server."""
 
 
-class Fallback(dict[int, list[bytes]]):
-    """Records that count only while their name has no others. So a container that is called `db` is found by this name,
-    but never gets the clients of the service `db`."""
+class Secondary(dict[int, list[bytes]]):
+    """The records of an entry under another name than its key tells. Wildcards stand only for parts of keys."""
+
+    __slots__ = ()
+
+
+class InProject(Secondary):
+    """The same for the name of a Compose service, such as `api.shop`. It is empty for a critical instance."""
 
     __slots__ = ()
 
@@ -96,7 +101,7 @@ class Name:
 
     def records(self, kind: int) -> list[bytes]:
         """The different records of a type. They get the same TTL (RFC 2181, section 5.2)."""
-        entries = [one for one in self.entries.values() if type(one) is not Fallback] or [*self.entries.values()]
+        entries = [one for one in self.entries.values() if one]
         has_skydns = SkyRecords in map(type, entries)
         if has_skydns:
             entries = in_group(entries)
@@ -114,6 +119,16 @@ class Name:
         """Without aliases, because a name with several of them would be invalid."""
         kinds = dict.fromkeys(kind for entry in self.entries.values() for kind in entry if kind != CNAME)
         return [record for kind in kinds for record in self.records(kind)]
+
+    @property
+    def is_in_project(self) -> bool:
+        return InProject in map(type, self.entries.values())
+
+    @property
+    def is_only_project(self) -> bool:
+        """Whether it exists only because of names such as `api.shop`. It then counts as missing: after an empty answer
+        for `shop`, musl would not try the host's own search domains."""
+        return not self.entries and bool(self.children) and all(one.is_in_project for one in self.children.values())
 
     @property
     def is_alias(self) -> bool:
@@ -197,7 +212,7 @@ class Zone:
     def answer(self, name: bytes, kind: int) -> Answer | None:
         """Returns None for a name outside the domain, unless it is the reverse name of a known address."""
         found = self._find(name)
-        if found is None:
+        if found is None or found.is_only_project:
             return Answer(authority=self._no_records, exists=False) if self.contains(name) else None
         question = struct.pack(">HH", kind, IN)
         if kept := found.answers.get(question):
@@ -221,14 +236,15 @@ class Zone:
 
     def answer_plain(self, name: bytes, kind: int) -> Answer | None:
         """The addresses of `web.DOMAIN` for the name `web`, or None. On a container's own network, Docker sets
-        `ndots:0`, and musl then never adds the search domain.
+        `ndots:0`, and musl then never adds the search domain. Every resolver first tries `api.shop` without it, and
+        must not get the address of a stranger who has that name on the internet.
 
         A service may be named like a top-level domain, such as `app`. Those have no addresses, but an alias or any
         other type of record would hide theirs."""
-        if kind not in (A, AAAA) or len(labels_of(name)) != 1:
+        if kind not in (A, AAAA):
             return None
         found = self.names.get(name[:-1] + self._domain)
-        if found is None or not found.entries:
+        if found is None or not found.entries or not (len(labels_of(name)) == 1 or found.is_in_project):
             return None
         if records := found.records(kind):
             return Answer([SAME_NAME + one for one in records])
@@ -326,7 +342,7 @@ class Zone:
             return None
         found = Name()
         for one in names:
-            found.entries.update(item for item in one.entries.items() if type(item[1]) is not Fallback)
+            found.entries.update(item for item in one.entries.items() if not isinstance(item[1], Secondary))
         found.entries.pop(OWN, None)
         if len(self._patterns) >= KEPT_PATTERNS:
             self._patterns.clear()

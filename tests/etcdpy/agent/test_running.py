@@ -1,6 +1,7 @@
 """A running agent: containers, renewal, and its address. tests/faults/test_agent_members.py has several members."""
 
 import asyncio
+import json
 import socket
 from datetime import timedelta
 from unittest.mock import Mock, patch
@@ -43,7 +44,7 @@ def test_containers_are_registered_when_docker_starts_stay_over_a_restart_and_go
         try:
             await soon(lambda: services(first))
             await host.stop()
-            assert await services(first) == ["/services/web/plain:a:80"]
+            assert await services(first) == ["/services/a/plain:a:80"]
             await host.start()
             await host.until(lambda: fake.is_followed)
             assert await host.command("leave") == "plain has left the cluster."
@@ -52,6 +53,20 @@ def test_containers_are_registered_when_docker_starts_stay_over_a_restart_and_go
         finally:
             fake.end()
             await runner.cleanup()
+
+    hosts.run(scenario())
+
+
+def test_a_directory_of_0_6_0_keeps_the_names_of_images_until_the_user_ends_that(hosts, caplog):
+    async def scenario():
+        host = hosts.new("a")
+        assert not (await host.prepare(init=True)).has_image_names
+        fields = json.loads(host.directory.state.read_text())
+        del fields["has_image_names"]
+        host.directory.state.write_text(json.dumps(fields))
+        for flag, expected in ((None, True), (False, False), (None, False), (True, True)):
+            assert (await host.prepare(image_names=flag)).has_image_names == expected
+        assert caplog.text.count("--no-image-names") == 1
 
     hosts.run(scenario())
 

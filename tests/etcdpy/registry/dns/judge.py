@@ -12,6 +12,7 @@ import dns.rcode
 import dns.rdatatype
 
 from etcdpy.registry.dns.entries import Encoder
+from etcdpy.registry.dns.noted import NotedZone
 from etcdpy.registry.dns.query import PLAIN_UDP_BYTES
 from etcdpy.registry.dns.responder import Responder
 from etcdpy.registry.dns.zone import Zone
@@ -35,9 +36,9 @@ def zone_with(entries: Mapping[str, Any], *, domain: str = DOMAIN) -> Zone:
 
 
 def change(zone: Zone, entries: Mapping[str, Any], *, domain: str = DOMAIN) -> None:
-    encoder = Encoder(domain, 5)
+    view = NotedZone(zone, Encoder(domain, 5))
     for key, value in entries.items():
-        zone.put(key, encoder.encode(key.split("/"), value if isinstance(value, str) else json.dumps(value)))
+        view.put(key, view.encode(key.split("/"), value if isinstance(value, str) else json.dumps(value)))
 
 
 def ask(

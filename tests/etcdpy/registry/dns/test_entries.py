@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from etcdpy.registry.dns.entries import Encoder, Service, read_service
+from etcdpy.registry.dns.noted import NotedZone
 from tests.etcdpy.registry.dns.judge import DOMAIN, WEB, answers, ask, zone_with
 
 
@@ -43,10 +44,12 @@ def test_a_container_is_found_by_its_plain_names_whatever_its_ports(value):
 
 
 def test_a_plain_name_never_changes_the_answers_for_a_service():
-    zone = zone_with({"db/1": "10.0.0.1:1", "nginx/h:db:80": "10.0.0.2:80", "shard-1/h:x:80": "10.0.0.3:80"})
+    view = NotedZone(zone := zone_with({}), Encoder(DOMAIN, 5))
+    for key, value in {"db/1": "10.0.0.1:1", "nginx/h:db:80": "10.0.0.2:80", "shard-1/h:x:80": "10.0.0.3:80"}.items():
+        view.put(key, view.encode(key.split("/"), value))
     assert answers(zone, f"db.{DOMAIN}") == {"10.0.0.1"}
     assert not ask(zone, f"shard.{DOMAIN}").answer, "1 is not its port"
-    zone.put("db/1", None)
+    view.put("db/1", None)
     assert answers(zone, f"db.{DOMAIN}") == {"10.0.0.2"}
 
 

@@ -1,0 +1,92 @@
+"""Who owns a name. DNS, the catalog and `Discovery` all decide it here.
+
+Unrelated containers can have a reason for the same name, and an answer with both would send clients to the wrong one.
+So each instance *bids* for its names, and states the reason. The strongest reason owns the name, whatever the health of
+its instances. If different services have the same reason, nobody owns it: any choice would be a guess.
+
+For example, the container `postgres` bids for `postgres` by its own name, and `shop-db-1` by its image. The first one
+owns the name. While it is critical, the name has no address."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from etcdpy.registry.formats import container_in, plain_names
+from etcdpy.registry.instance import Bid, Instance, Reason
+
+_STRENGTH: Final = {reason: -position for position, reason in enumerate(Reason)}
+
+
+def bids_of(instance: Instance) -> Iterable[Bid]:
+    """Only an agent's entry states them. A program has chosen its name. With registrator's rules, which agents of 0.6.0
+    have, too, the entry doesn't tell whether the user has chosen the name, or the image."""
+    if instance.bids:
+        return instance.bids
+    name, container, noted = instance.name, container_in(instance.id), instance.notes.names
+    own = Bid(name, Reason.UNSTATED, name if container == name else "") if container else Bid(name, Reason.CHOSEN)
+    others = plain_names(name, instance.id) if noted is None else noted
+    return [own, *(Bid(other, Reason.CONTAINER, other) for other in others)]
+
+
+def strongest(bids: Iterable[Bid]) -> dict[str, Bid]:
+    """The best of one instance's bids for each name, in their order. Case doesn't count."""
+    found: dict[str, Bid] = {}
+    for bid in bids:
+        name = bid.name.lower()
+        if name not in found or _STRENGTH[bid.reason] > _STRENGTH[found[name].reason]:
+            found[name] = Bid(name, bid.reason, bid.service.lower())
+    return found
+
+
+def winners(bids: Collection[Bid]) -> set[Bid]:
+    """Of the different bids for one name. One without a stated reason always wins, and shares the name with the best
+    that may be the same service. So a service keeps all its instances while its hosts are upgraded."""
+    unstated = {bid for bid in bids if bid.reason is Reason.UNSTATED}
+    possible = {"", *(bid.service for bid in unstated)}
+    rivals = {bid for bid in {*bids} - unstated if not unstated or bid.service in possible}
+    most = max((_STRENGTH[bid.reason] for bid in rivals), default=0)
+    best = {bid for bid in rivals if _STRENGTH[bid.reason] == most}
+    if most == _STRENGTH[Reason.CHOSEN]:  # whoever calls a service `v2.web` means a part of `web`, as in SkyDNS
+        return unstated | best | {bid for bid in rivals if bid.reason is Reason.PART}
+    return unstated | best if len(best) == 1 else unstated
+
+
+class Owners:
+    """The bids of all entries, by their keys. A change costs the same with ten instances and with ten thousand, unless
+    a name gets another owner. All names in results are in lower case."""
+
+    def __init__(self) -> None:
+        self._of_key: dict[str, tuple[Bid, ...]] = {}
+        self._of_name: dict[str, dict[Bid, dict[str, None]]] = {}
+
+    def put(self, key: str, bids: Iterable[Bid]) -> set[str]:
+        """Replaces the bids of an entry. Returns the other entries that have gained or lost a name."""
+        old, new = self._of_key.pop(key, ()), tuple(strongest(bids).values())
+        if new:
+            self._of_key[key] = new
+        before = {bid.name: self._winners(bid.name) for bid in {*old} ^ {*new}}
+        for bid in new:
+            self._of_name.setdefault(bid.name, {}).setdefault(bid, {})[key] = None
+        for bid in {*old} - {*new}:
+            self._withdraw(key, bid)
+        changed = (bid for name, won in before.items() for bid in won ^ self._winners(name))
+        return {other for bid in changed for other in self._of_name.get(bid.name, {}).get(bid, ())} - {key}
+
+    def owned_by(self, key: str) -> list[str]:
+        return [bid.name for bid in self._of_key.get(key, ()) if bid in self._winners(bid.name)]
+
+    def lost_by(self, key: str) -> list[str]:
+        return [bid.name for bid in self._of_key.get(key, ()) if bid not in self._winners(bid.name)]
+
+    def _winners(self, name: str) -> set[Bid]:
+        bids = self._of_name.get(name, {})
+        return winners(bids) if len(bids) > 1 else {*bids}
+
+    def _withdraw(self, key: str, bid: Bid) -> None:
+        bids = self._of_name[bid.name]
+        del bids[bid][key]
+        if not bids[bid]:
+            del bids[bid]
+        if not bids:
+            del self._of_name[bid.name]
