@@ -14,6 +14,7 @@ from cryptography import x509
 from etcdpy import __version__
 from etcdpy.agent import addresses, calls, containers, credentials, starting, wire
 from etcdpy.agent.directory import Directory, Role, State, replace_file
+from etcdpy.agent.docker_dns import DockerDns
 from etcdpy.agent.errors import AgentError, Removed, Unreachable
 from etcdpy.agent.member_host import MemberHost, renew_at_start
 from etcdpy.agent.problems import Problem
@@ -53,13 +54,18 @@ class Restart(Exception):
 
 
 async def run_agent(
-    directory: Directory, state: State, options: Options, services: Sequence[Service], monitor: Monitor
+    directory: Directory,
+    state: State,
+    options: Options,
+    services: Sequence[Service],
+    monitor: Monitor,
+    dns: DockerDns | None = None,
 ) -> None:
     """Returns when the host has left its cluster. Raises Restart and AgentError."""
     if state.role.has_member:
         renew_at_start(directory, state)
     async with Store(directory, state.voters) as store:
-        agent = Agent(directory, state, options, store)
+        agent = Agent(directory, state, options, store, dns)
         try:
             async with monitor(agent.metrics, agent.why_not_ready):
                 await agent.run(services)
@@ -87,14 +93,17 @@ async def leave_while_stopped(directory: Directory, *, force: bool) -> str:
 
 
 class Agent:
-    def __init__(self, directory: Directory, state: State, options: Options, store: Store) -> None:
+    def __init__(
+        self, directory: Directory, state: State, options: Options, store: Store, dns: DockerDns | None = None
+    ) -> None:
+        self._dns = dns
         self._directory = directory
         self._state = state
         self._options = options
         self._store = store
         self._tasks = Tasks()
         self._member_host: MemberHost | None = None
-        self._registrar = containers.registrar_of(store.v2, state)
+        self._registrar = containers.registrar_of(store.v2, state, dns.show if dns else None)
         self._routines: list[asyncio.Task[None]] = []
         self._control = wire.Server(self._obey)
         self._one_command = asyncio.Lock()
@@ -246,6 +255,7 @@ class Agent:
     async def _report(self) -> bool:
         """Returns whether the store has it."""
         report = {"version": __version__, "registrar": self._registrar.why_not_ready() or ""}
+        report["dns"] = self._dns.problem if self._dns else ""
         is_compiled = self._member.supervisor.is_compiled if self._member else None
         with suppress(EtcdError):  # `_follow` logs a lost cluster, and a full store must not keep it from being ready
             if not await self._store.report(self._state.name, {**report, "compiled": is_compiled}):

@@ -9,7 +9,7 @@ from typing import Final
 from etcdpy.agent.directory import State
 from etcdpy.agent.errors import AgentError
 from etcdpy.client import AsyncClient, KeyNotFound
-from etcdpy.registry.containers.daemon import StaleSocket
+from etcdpy.registry.containers.daemon import Show, StaleSocket
 from etcdpy.registry.containers.entries import Layout
 from etcdpy.registry.containers.leftovers import read_claims, remove_claimed
 from etcdpy.registry.containers.names import Naming
@@ -20,12 +20,16 @@ from etcdpy.registry.formats import SERVICES, Format
 DOCKER: Final = "unix:///var/run/docker.sock"
 
 
+def docker_url() -> str:
+    return os.environ.get("DOCKER_HOST") or DOCKER
+
+
 def witness_of(name: str) -> str:
     """Marks the claims of a host. So it takes its entries along to a new address, and others can find them."""
     return f"agent:{name}"
 
 
-def registrar_of(etcd: AsyncClient, state: State) -> Registrar:
+def registrar_of(etcd: AsyncClient, state: State, observer: Show | None) -> Registrar:
     rules = Rules(
         state.name,
         state.address,
@@ -34,13 +38,13 @@ def registrar_of(etcd: AsyncClient, state: State) -> Registrar:
         naming=Naming.IDENTITY_AND_IMAGE if state.has_image_names else Naming.IDENTITY,
         witness=witness_of(state.name),
     )
-    return Registrar(etcd, rules, Layout(SERVICES, Format.JSON))
+    return Registrar(etcd, rules, Layout(SERVICES, Format.JSON), observer=observer)
 
 
 async def register(registrar: Registrar) -> None:
     """Waits for Docker as long as it takes. At the end, the entries stay, so names survive a restart of the agent."""
     try:
-        await registrar.run(os.environ.get("DOCKER_HOST") or DOCKER, attempts=-1)
+        await registrar.run(docker_url(), attempts=-1)
     except (StaleSocket, ValueError) as error:
         raise AgentError(str(error)) from None
     finally:

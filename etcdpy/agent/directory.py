@@ -72,6 +72,7 @@ class Directory:
         self.roster = path / "hosts.json"
         self.control = path / "control.sock"
         self.starter = path / "started-by"
+        self.asked = path / "asked-by-container"
         self.data = path / "data"
         self.removed_data = path / "data.removed"
         self.pki = path / "pki"
@@ -167,7 +168,7 @@ class Directory:
         with suppress(FileNotFoundError):
             self.state.rename(self._former_state)
         _sync_folder(self.path)
-        for path in (self.pki, self.data, self.removed_data, self.roster, self._former_state):
+        for path in (self.pki, self.data, self.removed_data, self.roster, self.asked, self._former_state):
             _delete(path)
 
 

@@ -16,7 +16,7 @@ from etcdpy.agent.store import Member, Store
 from etcdpy.client import EtcdError
 
 ASK_SECONDS: Final = 3.0
-LONGEST_TEXT: Final = 200
+LONGEST_TEXT: Final = 600
 
 
 class Row(NamedTuple):
@@ -96,7 +96,7 @@ def _row(name: str, address: str, role: str, report: Mapping[str, Any] | None) -
     if report is None:
         return Row(name, address, role, False, False, None, "", ["its agent doesn't report"])
     compiled = report.get("compiled") if role != "plain" and isinstance(report.get("compiled"), bool) else None
-    notes = [f"registrar: {_printable(report['registrar'])}"] if report.get("registrar") else []
+    notes = [f"{part}: {_printable(report[part.lower()])}" for part in ("registrar", "DNS") if report.get(part.lower())]
     return Row(name, address, role, True, False, compiled, _printable(report.get("version", "")), notes)
 
 

@@ -21,10 +21,11 @@ from typing import Any, Final, NamedTuple
 
 import click
 
-from etcdpy.agent import wire
+from etcdpy.agent import docker_advice, wire
 from etcdpy.agent.addresses import AGENT_PORT, Port, client_url, parse_address
 from etcdpy.agent.agent import Restart, leave_while_stopped, run_agent
 from etcdpy.agent.directory import Directory, Role, State
+from etcdpy.agent.docker_dns import DockerDns
 from etcdpy.agent.errors import AgentError, Unreachable
 from etcdpy.agent.roster import parse_name
 from etcdpy.agent.starting import Options, start, why_unusable
@@ -139,25 +140,15 @@ class Servers(NamedTuple):
         ports = [Port(dns, "DNS", "--dns-listen", has_udp=True), Port(catalog, "the catalog", "--catalog-listen")]
         return [*ports, Port(self.metrics, "the metrics", "--metrics-listen")] if self.metrics else ports
 
-    async def serve_dns(self, monitor: Monitor, etcd: AsyncClient, address: str) -> None:
-        listen = self.ports_at(address)[0].address
-        click.echo(_advice_for_docker(Address(address, listen.port) if listen.is_any else listen))
-        settings = Settings([listen], DOMAIN, [RESOLV_CONF], SERVICES, DNS_TTL, client_limit=0, all=False)
-        await serve_dns(etcd, settings._replace(forwards_for=partial(is_nearby, (address, listen.host))), monitor)
+    async def serve_dns(self, docker: DockerDns, monitor: Monitor, etcd: AsyncClient, address: str) -> None:
+        settings = Settings(docker.listening, DOMAIN, [RESOLV_CONF], SERVICES, DNS_TTL, client_limit=0, all=False)
+        nearby = partial(is_nearby, (address, docker.listening[0].host))
+        settings = settings._replace(forwards_for=nearby, hidden_from=docker.hidden_from)
+        await serve_dns(etcd, settings, monitor, docker.run)
 
     async def serve_catalog(self, monitor: Monitor, etcd: AsyncClient, address: str) -> None:
         listen = Listen(*self.ports_at(address)[1].address)
         await serve_catalog(etcd, [listen], (SERVICES, skydns_directory(DOMAIN)), monitor)
-
-
-def _advice_for_docker(dns: Address) -> str:
-    advice = (
-        "So that containers find each other by name, add these lines to /etc/docker/daemon.json, and restart Docker:"
-    )
-    lines = [advice, "{", f'  "dns": ["{dns.host}"],', f'  "dns-search": ["{DOMAIN}"]', "}"]
-    if dns.port != PORT:
-        lines.append(f"Docker asks only port {PORT}, so it needs a resolver there that forwards {DOMAIN} to {dns}.")
-    return "\n".join(lines)
 
 
 def _http_address(text: str) -> Address:
@@ -183,7 +174,7 @@ def _http_address(text: str) -> Address:
     "--dns-listen",
     metavar="IP:PORT",
     callback=_parsed(Address.parse),
-    help="Answer DNS queries here.  [default: port 53 of the address]",
+    help="Answer DNS queries here.  [default: port 53 of the address, and of Docker's bridge]",
 )
 @click.option(
     "--catalog-listen",
@@ -237,10 +228,10 @@ async def _run(directory: Directory, options: Options, servers: Servers) -> None
         raise AgentError(extras.advice("a host with a member", "server", ModuleNotFoundError(name=missing[0])))
     with directory.locked():
         state = await start(directory, options, servers.ports_at)
-        parts = Parts()
-        services = (partial(servers.serve_dns, parts.add), partial(servers.serve_catalog, parts.add))
+        parts, docker = Parts(), DockerDns(directory, state.address, servers.dns, click.echo)
+        services = (partial(servers.serve_dns, docker, parts.add), partial(servers.serve_catalog, parts.add))
         async with monitored(Listen(*servers.metrics) if servers.metrics else None, parts.metrics, parts.why_not_ready):
-            await run_agent(directory, state, options, services, parts.add)
+            await run_agent(directory, state, options, services, parts.add, docker)
 
 
 @agent.command()
@@ -335,6 +326,7 @@ def leave(directory: Directory, force: bool) -> None:
             with directory.locked():
                 text = asyncio.run(leave_while_stopped(directory, force=force))
     click.echo(text)
+    click.echo(docker_advice.UNDO, err=True)
 
 
 @agent.command()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -83,6 +83,7 @@ class Settings(NamedTuple):
     all: bool
     metrics_listen: Listen | None = None
     forwards_for: Callable[[str], bool] = lambda _: True
+    hidden_from: Callable[[str], Collection[bytes]] | None = None
 
 
 @click.command()
@@ -140,8 +141,10 @@ async def _run(target: Target, settings: Settings) -> None:
         await serve_dns(etcd, settings, partial(monitored, settings.metrics_listen))
 
 
-async def serve_dns(etcd: AsyncClient, settings: Settings, monitor: Monitor) -> None:
-    """Never ends. The agent runs it, too."""
+async def serve_dns(
+    etcd: AsyncClient, settings: Settings, monitor: Monitor, *beside: Callable[[Server], Awaitable[None]]
+) -> None:
+    """Never ends. The agent runs it, too, with work of its own `beside` the server."""
     domain, ttl = settings.domain, settings.ttl
 
     def hosts(own: str) -> list[str]:
@@ -160,7 +163,7 @@ async def serve_dns(etcd: AsyncClient, settings: Settings, monitor: Monitor) -> 
     encoder = Encoder(domain, ttl, all=settings.all)
     hidden = HiddenRecords(etcd, zone, domain, encoder.encode)
     responder = Responder(zone, forwards=bool(settings.forward), refresh=hidden.refresh)
-    server = Server(responder, forwarder, limit, settings.forwards_for)
+    server = Server(responder, forwarder, limit, settings.forwards_for, settings.hidden_from)
     for address in settings.listen:
         try:
             await server.listen(address)
@@ -182,4 +185,5 @@ async def serve_dns(etcd: AsyncClient, settings: Settings, monitor: Monitor) -> 
 
     async with monitor(metrics, loader.why_not_ready):
         click.echo(f"etcdpyctl: answering queries for {domain} at {', '.join(map(str, settings.listen))}", err=True)
-        await asyncio.gather(collect_garbage(loader), loader.follow(etcd), correct_own_address())
+        others = [work(server) for work in beside]
+        await asyncio.gather(collect_garbage(loader), loader.follow(etcd), correct_own_address(), *others)

@@ -42,6 +42,11 @@ def interface_addresses() -> Iterator[str]:
     return (address for address, _ in _interfaces())
 
 
+def address_of_interface(name: str) -> str:
+    """Its IPv4 address, or ""."""
+    return next((address for address, interface in _interfaces() if interface == name), "")
+
+
 def ipv6_beside(address: str) -> str:
     """A lasting, global IPv6 address of the network interface with this IPv4 address. Only Linux tells one."""
     with suppress(OSError):

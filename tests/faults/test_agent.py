@@ -135,9 +135,7 @@ def test_two_hosts_from_init_to_leave(agents):
     token = first.ask("token")
     plain = agents("plain")
     plain.start("--join", first.address, "--metrics-listen", f"{plain.address}:{METRICS_PORT}", token=token)
-    plain.wait_for("dns-search")
-    lines = re.search(r"(?ms)^\{.*?^\}", plain.log.read_text())[0]
-    assert json.loads(lines) == {"dns": [plain.address], "dns-search": ["services.internal"]}
+    plain.wait_for(f"containers can't ask the agent at {plain.address}:{DNS_PORT}")
 
     with first.client() as etcd:
         etcd.set("/services/web/1", "10.1.1.1:80")

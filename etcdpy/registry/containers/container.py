@@ -58,6 +58,8 @@ class Container:
     """The names of the networks that belong to swarm's load balancer."""
     ipv6: Mapping[str, str] = field(default_factory=dict)
     """Its IPv6 address in each network in which it has both kinds."""
+    has_own_dns: bool = False
+    """Whether its own settings replace the daemon's in its `resolv.conf`."""
 
     @property
     def has_unnamed_image(self) -> bool:
@@ -151,7 +153,14 @@ def read_container(inspected: Mapping[str, Any]) -> Container:
         float(_whole(config.get("StopTimeout"), int(DEFAULT_STOP_SECONDS))),
         _text(inspected.get("Image")),
         ipv6={name: one for name, one in ipv6.items() if one and one != addresses[name]},
+        has_own_dns=_has_own_dns(inspected),
     )
+
+
+def _has_own_dns(inspected: Mapping[str, Any]) -> bool:
+    mounts = inspected["Mounts"] if isinstance(inspected.get("Mounts"), list) else ()
+    is_mounted = any(_object(one).get("Destination") == "/etc/resolv.conf" for one in mounts)
+    return is_mounted or any(map(_object(inspected.get("HostConfig")).get, ("Dns", "DnsSearch")))
 
 
 def _object(value: Any) -> Mapping[str, Any]:

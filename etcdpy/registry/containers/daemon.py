@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import io
 import json
 import logging
 import math
 import os
 import re
+import tarfile
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
@@ -58,6 +60,7 @@ STRAGGLER_SECONDS: Final = 0.5
 FORBIDDEN: Final = (401, 403, 404, 405)
 """The statuses with which socket proxies refuse a path."""
 NOT_FOUND: Final = 404
+FILE_BYTES: Final = 1 << 16
 SWARM_TASK: Final = "com.docker.swarm.task.id"
 STOPPING: Final = "stopping"
 """The status of a container that got the signal to stop. Docker itself has no word for it."""
@@ -152,6 +155,33 @@ class Daemon:
         self._unannounced: dict[str, asyncio.Task[None]] = {}
         """The looks of comparisons, for the containers that have had no event since."""
         self._changed = asyncio.Event()
+
+    async def networks(self) -> list[dict[str, Any]]:
+        """Empty if a socket proxy forbids the list."""
+        with contextlib.suppress(DockerError):
+            return await self._docker.networks.list()
+        return []
+
+    async def stopped(self, label: str, known: Mapping[str, Container]) -> dict[str, Container]:
+        """The containers with this label that don't run, by id. The `known` ones are not inspected again."""
+        filters = json.dumps({"label": [label], "status": ["created", "restarting", "exited", "dead"]})
+        found = {}
+        for one in map(_acyclic, await self._docker.containers.list(all=True, filters=filters)):
+            with contextlib.suppress(DockerError):  # it was removed meanwhile
+                found[one.id] = known.get(one.id) or read_container(await one.show())
+        return found
+
+    async def read_file(self, id: str, path: str) -> str:
+        """A small file of a container, or "". aiodocker's `get_archive` would load one of any size into memory."""
+        with contextlib.suppress(DockerError, tarfile.TarError):
+            async with self._docker._query(f"containers/{id}/archive", params={"path": path}) as response:
+                data = b""
+                while part := await response.content.read(FILE_BYTES - len(data)):
+                    data += part
+            with tarfile.open(fileobj=io.BytesIO(data), mode="r:") as archive:
+                if (first := archive.next()) and first.isfile():
+                    return data[first.offset_data :][: first.size].decode(errors="replace")
+        return ""
 
     async def follow(self, show: Show, every: float) -> None:
         """Calls `show` with all containers: now, after each change, and at least once in `every` seconds. Ends with an

@@ -22,7 +22,7 @@ from etcdpy.client import AsyncClient, EtcdError, InvalidRequest, NotADirectory,
 from etcdpy.registry.addresses import own_address_async
 from etcdpy.registry.containers.checked import Checks
 from etcdpy.registry.containers.container import Container, Summary
-from etcdpy.registry.containers.daemon import Daemon, connect
+from etcdpy.registry.containers.daemon import Daemon, Show, connect
 from etcdpy.registry.containers.entries import Entries, Layout
 from etcdpy.registry.containers.services import Rules, find, services
 from etcdpy.registry.containers.v3_entries import V3Entries
@@ -42,7 +42,17 @@ WITNESSES: Final = 5
 
 
 class Registrar:
-    def __init__(self, etcd: AsyncClient, rules: Rules, layout: Layout, *, leaves_failed: bool = False) -> None:
+    def __init__(
+        self,
+        etcd: AsyncClient,
+        rules: Rules,
+        layout: Layout,
+        *,
+        leaves_failed: bool = False,
+        observer: Show | None = None,
+    ) -> None:
+        """The `observer` gets the running containers after each change."""
+        self._observer = observer
         self._etcd = etcd
         self._rules = replace(rules, stores_details=layout.format is Format.JSON)
         self._layout = layout
@@ -140,6 +150,8 @@ class Registrar:
         remembered = {id: one for id, one in self._containers.items() if id in daemon.undescribed}
         self._containers = remembered | {id: one for id, one in containers.items() if one.runs}
         self._undescribed = {id: one for id, one in daemon.undescribed.items() if id not in remembered}
+        if self._observer:
+            self._observer(self._containers)
         self._is_shown.set()
         self._changed.set()
 

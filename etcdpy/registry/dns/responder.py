@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 from asyncio import Future
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Final, NamedTuple
 
 from etcdpy.registry.dns.answer import Answer
@@ -79,6 +79,11 @@ class Responder:
         """Returns None for a packet that gets no response. `limit` is the largest one for a client without EDNS."""
         return self._kept(packet, limit) or self._kept_with_edns(packet, limit) or self._respond(packet, limit)
 
+    def respond_without(self, hidden: Collection[bytes], packet: bytes, limit: int) -> bytes | Outside | Later | None:
+        """For a client that must not find these names in the zone."""
+        name = packet[HEADER_BYTES : packet.find(b"\0", HEADER_BYTES) + 1].lower()
+        return self._respond(packet, limit, is_hidden=True) if name in hidden else self.respond(packet, limit)
+
     def resume(self, later: Later, limit: int) -> bytes | Outside:
         return self._answer(later.query, limit)
 
@@ -106,7 +111,7 @@ class Responder:
         count = int.from_bytes(found[10:HEADER_BYTES]) + 1
         return found[:10] + count.to_bytes(2) + found[HEADER_BYTES:] + PLAIN_OPT
 
-    def _respond(self, packet: bytes, limit: int) -> bytes | Outside | Later | None:
+    def _respond(self, packet: bytes, limit: int, *, is_hidden: bool = False) -> bytes | Outside | Later | None:
         if len(packet) < HEADER_BYTES or int.from_bytes(packet[2:4]) & IS_RESPONSE:
             return None  # an answer to a response could begin an endless exchange between two servers
         if int.from_bytes(packet[2:4]) & OPCODE:
@@ -115,6 +120,10 @@ class Responder:
             query = read_query(packet)
         except (ValueError, IndexError, struct.error):
             return refusal(packet, FORMERR)
+        if is_hidden and self._zone.contains(query.name):
+            return query.respond(NOTHING, NXDOMAIN, self._flags | IS_AUTHORITATIVE, limit)
+        if is_hidden:
+            return Outside(query)
         read = self._refresh(query.name)
         return Later(query, read) if read else self._answer(query, limit)
 

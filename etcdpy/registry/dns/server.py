@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Any, Final, TypeVar
 
@@ -39,13 +39,17 @@ class Server:
         forwarder: Forwarder | None,
         limit: ClientLimit | None,
         forwards_for: Callable[[str], bool] = lambda _: True,
+        hidden_from: Callable[[str], Collection[bytes]] | None = None,
     ) -> None:
-        """`forwards_for` gets a client's address. The others get only the names of the domain."""
+        """`forwards_for` gets a client's address. The others get only the names of the domain. `hidden_from` gives the
+        names that the zone doesn't have for a client."""
         self.queries = 0
         """The number of packets that have arrived. The next two count some of them."""
         self.forwarded = 0
         self.limited = 0
         self._respond = responder.respond
+        self._respond_without = responder.respond_without
+        self._hidden_from = hidden_from
         self._resume = responder.resume
         self._forwarder = forwarder
         self._forwards_for = forwards_for
@@ -122,7 +126,8 @@ class Server:
         if self._limit is not None and not self._limit.allows(host):
             self.limited += 1
             return
-        response = self._respond(packet, limit)
+        hidden = self._hidden_from(host) if self._hidden_from else None
+        response = self._respond_without(hidden, packet, limit) if hidden else self._respond(packet, limit)
         if isinstance(response, bytes):
             send(response, client)
         elif isinstance(response, Outside) and response.alias is None and not self._forwards_for(host):

@@ -76,11 +76,14 @@ def _name_servers(path: Path) -> list[Address]:
     """Like the C library, it skips invalid lines, and takes a missing file for an empty one."""
     try:
         with path.open(errors="replace") as file:
-            lines = file.read(LONGEST_FILE).splitlines()
+            return name_servers_in(file.read(LONGEST_FILE))
     except OSError:
         return []
+
+
+def name_servers_in(text: str) -> list[Address]:
     servers = []
-    for words in (line.replace(";", "#").partition("#")[0].split() for line in lines):
+    for words in (line.replace(";", "#").partition("#")[0].split() for line in text.splitlines()):
         if len(words) > 1 and words[0] == "nameserver":
             with suppress(ValueError):
                 servers.append(Address.parse(words[1]))

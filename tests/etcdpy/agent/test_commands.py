@@ -120,7 +120,8 @@ def test_token_status_env_and_leave(hosts):
 
         assert (await on(first, "remove plain")).stdout.startswith("plain was removed")
         await plain.stop()
-        assert (await on(plain, "leave")).exit_code == 0
+        left = await on(plain, "leave")
+        assert (left.exit_code, "daemon.json" in left.stderr) == (0, True)
         assert "last member" in (await on(first, "leave")).stderr
 
     hosts.run(scenario())

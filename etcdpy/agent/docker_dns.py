@@ -1,0 +1,153 @@
+"""The DNS server as this host's containers see it: where they reach it, whether they do, and what it hides from them.
+
+Docker's API doesn't tell its DNS settings, and an agent in a container can't read `daemon.json`. So it reads the
+`resolv.conf` that Docker has given to the newest container."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
+from ipaddress import ip_address, ip_network
+from time import monotonic
+from typing import Any, Final
+
+from etcdpy.agent import docker_advice
+from etcdpy.agent.containers import docker_url
+from etcdpy.agent.directory import Directory
+from etcdpy.agent.docker_advice import Resolver
+from etcdpy.agent.problems import Problem
+from etcdpy.agent.projects import Projects
+from etcdpy.base.pki.files import FILE_MODE
+from etcdpy.registry.containers.container import Container
+from etcdpy.registry.containers.daemon import FAILURES, Daemon, StaleSocket, connect
+from etcdpy.registry.containers.names import COMPOSE
+from etcdpy.registry.dns.address import PORT, Address
+from etcdpy.registry.dns.server import Server
+from etcdpy.registry.system import address_of_interface
+
+PAUSE_SECONDS: Final = 2.0
+RECHECK_SECONDS: Final = 30.0
+"""Docker mounts a container's files for each read. So settings that were right are read again only after this time."""
+MOST_CLIENTS: Final = 1024
+BRIDGE_NAME: Final = "com.docker.network.bridge.name"
+
+
+class DockerDns:
+    def __init__(self, directory: Directory, address: str, chosen: Address | None, say: Callable[[str], None]) -> None:
+        """`address` is the host's, and `chosen` that of `--dns-listen`. `say` gets each new advice."""
+        self.listening = [chosen or Address(address, PORT)]
+        """By default, the address of Docker's bridge joins it, which no DHCP server changes."""
+        self._directory, self._address, self._chosen, self._say = directory, address, chosen, say
+        self._bridge = ""
+        self._advice = ""
+        self._has_docker = False
+        self._was_asked = directory.asked.exists()
+        self._clients: set[str] = set()
+        """Those that have asked since the last look at Docker's networks, until one of them is a container."""
+        self._running: Mapping[str, Container] = {}
+        self._stopped: dict[str, Container] = {}
+        self._projects = Projects()
+        self._seen: Resolver | None = None
+        self._seen_in: Container | None = None
+        self._seen_at = -math.inf
+        self._changed = asyncio.Event()
+        self._binding = Problem("can't answer DNS queries on Docker's bridge")
+
+    @property
+    def problem(self) -> str:
+        """For `status`. A host needs no Docker."""
+        if not self._has_docker:
+            return ""
+        return docker_advice.problem(self._advised, self._own, self._host(), self._seen, was_asked=self._was_asked)
+
+    def show(self, running: Mapping[str, Container]) -> None:
+        """The registrar calls it after each change, and once a minute."""
+        self._running = running
+        self._projects.update(running.values(), self._stopped.values())
+        self._changed.set()
+
+    def hidden_from(self, client: str) -> Collection[bytes]:
+        """The server calls it for each query."""
+        if not self._was_asked and client not in self._clients and len(self._clients) < MOST_CLIENTS:
+            self._clients.add(client)
+            self._changed.set()
+        return self._projects.hidden_from(client)
+
+    async def run(self, server: Server) -> None:
+        """Never ends."""
+        while True:
+            self._has_docker = False
+            with suppress(StaleSocket, *FAILURES):  # the registrar reports them
+                async with connect(docker_url()) as daemon:
+                    self._has_docker = True
+                    while True:
+                        await self._inspect(daemon, server)
+                        await self._advise_and_wait()
+            await self._advise_and_wait()
+
+    async def _advise_and_wait(self) -> None:
+        if (advice := docker_advice.advice(self._advised, self._host())) != self._advice:
+            self._advice = advice
+            self._say(advice)
+        await asyncio.sleep(PAUSE_SECONDS)
+        await self._changed.wait()
+        self._changed.clear()
+
+    @property
+    def _advised(self) -> Address:
+        first = self.listening[0]
+        if self._chosen and not self._chosen.is_any:
+            return first
+        return Address(self._bridge or self._address, first.port)
+
+    @property
+    def _own(self) -> set[str]:
+        return {self._address, self._advised.host} if self.listening[0].is_any else {one.host for one in self.listening}
+
+    def _host(self) -> Resolver:
+        """In a container, the agent can't look behind the host's systemd-resolved. Docker can."""
+        host = docker_advice.resolver_of_host(self._own)
+        return host._replace(servers=host.servers or (self._seen or Resolver()).fallbacks(self._own))
+
+    async def _inspect(self, daemon: Daemon, server: Server) -> None:
+        networks = await daemon.networks()
+        options = next((one.get("Options") or {} for one in networks if one.get("Name") == "bridge"), {})
+        if bridge := address_of_interface(options.get(BRIDGE_NAME, "")):
+            await self._listen_at(Address(bridge, self.listening[0].port), server)
+        self._find_container_among_clients(networks)
+        self._stopped = await daemon.stopped(f"{COMPOSE}project", self._stopped)
+        self._projects.update(self._running.values(), self._stopped.values())
+        await self._read_settings(daemon)
+
+    async def _listen_at(self, bridge: Address, server: Server) -> None:
+        if self._chosen is None and bridge not in self.listening:
+            try:
+                await server.listen(bridge)
+            except OSError as error:
+                self._binding.report(f"{bridge}: {error.strerror}")
+            else:
+                self.listening.append(bridge)
+        self._bridge = bridge.host if bridge.reaches(self.listening) else ""
+
+    def _find_container_among_clients(self, networks: list[dict[str, Any]]) -> None:
+        """By its subnet, because it may have ended already. Where no container can ask, a resolver does it for them."""
+        ranges = [one for network in networks for one in (network.get("IPAM") or {}).get("Config") or ()]
+        subnets = [ip_network(one["Subnet"], strict=False) for one in ranges if one.get("Subnet")]
+        clients, self._clients = self._clients, set()
+        inside = (one for one in clients if any(ip_address(one) in subnet for subnet in subnets))
+        is_forwarded = clients and self._seen and not docker_advice.is_usable(self._advised) and self._seen.has_domain
+        if is_forwarded or any(not Address(one, 0).is_own for one in inside):
+            self._was_asked = True
+            with suppress(OSError):  # then the next start waits for another query
+                self._directory.asked.touch(FILE_MODE)
+
+    async def _read_settings(self, daemon: Daemon) -> None:
+        usual = (one for one in self._running.values() if one.addresses and not one.has_own_dns)
+        newest = max(usual, key=lambda one: one.started or 0, default=None)
+        if newest is None:
+            self._seen = self._seen_in = None  # Docker may have been restarted with other settings
+        elif newest != self._seen_in and (monotonic() > self._seen_at + RECHECK_SECONDS or self.problem):
+            text = await daemon.read_file(newest.id, "/etc/resolv.conf")
+            self._seen, self._seen_in, self._seen_at = Resolver.parse(text) if text else None, newest, monotonic()
