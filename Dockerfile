@@ -67,8 +67,10 @@ ENV ETCD_DATA_DIR=/etcdpy/data \
     ETCD_AUTO_TLS=true
 CMD ["etcdpy"]
 # Healthy: this member responds, and reaches a majority of the members. A container without a member (status 3) asks the
-# cluster of `etcdpyctl`, which may also want a password, or have no v2 API.
+# cluster of `etcdpyctl`, which may also want a password, or have no v2 API. An agent responds for its host, so the
+# other members must not make one healthy that is still starting.
 ENV ETCDPY_HEALTH_SOCKET=etcdpy-health
 HEALTHCHECK --interval=10s --start-period=30s \
     CMD python3 -m etcdpy.server.monitoring.health_socket; status=$?; [ $status = 3 ] || exit $status; \
+    case "$(tr '\0' ' ' </proc/1/cmdline)" in *"agent run"*) echo "the agent is starting"; exit 1 ;; esac; \
     said=$(etcdpyctl --no-sync ls --quorum / 2>&1) || case "$said" in *credentials*|*"no v2 API"*) ;; *) echo "$said"; false ;; esac

@@ -36,14 +36,20 @@ def client_url(address: str) -> str:
     return f"https://{with_port(address, CLIENT_PORT)}"
 
 
-def peer_url(address: str) -> str:
-    return f"https://{with_port(address, PEER_PORT)}"
+def peer_url(host: str) -> str:
+    return f"https://{with_port(host, PEER_PORT)}"
+
+
+def host_in(url: str) -> str:
+    with suppress(ValueError):
+        return urlsplit(url).hostname or ""
+    return ""
 
 
 def address_in(url: str) -> str:
     """Empty if the URL has no IP address: any client can add a member with any peer URL."""
     with suppress(ValueError):
-        return parse_address(urlsplit(url).hostname or "")
+        return parse_address(host_in(url))
     return ""
 
 

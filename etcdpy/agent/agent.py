@@ -12,13 +12,12 @@ from typing import Any, Final, TypeAlias
 from cryptography import x509
 
 from etcdpy import __version__
-from etcdpy.agent import addresses, calls, containers, credentials, starting, wire
+from etcdpy.agent import addresses, calls, containers, credentials, presence, starting, wire
 from etcdpy.agent.directory import Directory, Role, State, replace_file
 from etcdpy.agent.docker_dns import DockerDns
-from etcdpy.agent.errors import AgentError, Removed, Unreachable
+from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
 from etcdpy.agent.member_host import MemberHost, renew_at_start
 from etcdpy.agent.problems import Problem
-from etcdpy.agent.silence import SilentHosts
 from etcdpy.agent.starting import Options
 from etcdpy.agent.status import tolerance
 from etcdpy.agent.store import REPORT_TTL, Member, Store
@@ -64,7 +63,7 @@ async def run_agent(
     """Returns when the host has left its cluster. Raises Restart and AgentError."""
     if state.role.has_member:
         renew_at_start(directory, state)
-    async with Store(directory, state.voters) as store:
+    async with Store(directory, state.endpoints) as store:
         agent = Agent(directory, state, options, store, dns)
         try:
             async with monitor(agent.metrics, agent.why_not_ready):
@@ -84,11 +83,11 @@ async def leave_while_stopped(directory: Directory, *, force: bool) -> str:
     if not state.role.is_in_cluster:
         directory.clear()
         return f"{directory.path} belongs to no cluster now."
-    if not addresses.is_own(state.address):
+    if not addresses.is_own(state.local):
         await starting.refuse_copy(directory, state)
     if state.role.has_member:
         renew_at_start(directory, state)
-    async with Store(directory, state.voters) as store:
+    async with Store(directory, state.endpoints) as store:
         return await Agent(directory, state, Options(), store).run_to_leave(force=force)
 
 
@@ -112,6 +111,11 @@ class Agent:
         self._voters = 0
         self._is_ready = False
         self._is_lost = False
+        self._works = False
+        """Whether the last linearizable read has succeeded, on a host with a member through that member."""
+        self._members: Sequence[Member] = ()
+        self._cut_off = Problem("this host's member doesn't work", "this host's member works")
+        self._claiming = Problem("can't tell the cluster this host's address")
         self._is_saved = True
         self._following = Problem("the cluster doesn't respond", "the cluster responds again")
         self._renewing = Problem("can't renew the certificate")
@@ -129,7 +133,7 @@ class Agent:
                     tasks.start(self._control.serve(control))
                     tasks.start(serve_health(self._read_from_quorum))
                     for service in services:
-                        tasks.start(service(self._store.v2, self._state.address))
+                        tasks.start(service(self._store.v2, self._state.local))
                     self._start_routines()
                     await tasks.ended
                     await self._control.drain()  # `leave` gets its response
@@ -151,7 +155,9 @@ class Agent:
         """The registrar doesn't count, because a host needs no Docker."""
         if self._is_lost:
             return "the cluster doesn't respond"
-        return None if self._is_ready else "it is starting, or its member doesn't vote yet"
+        if not self._is_ready:
+            return "it is starting, or its member doesn't vote yet"
+        return None if self._works else "this host's member doesn't respond"
 
     def metrics(self) -> list[Metric]:
         expiry = 0.0
@@ -177,17 +183,13 @@ class Agent:
         self._routines = [*map(self._tasks.start, routines)]
         if self._member:  # a few hosts are enough
             self._routines.append(self._tasks.start(Sweeper(self._store.v2, SERVICES).run()))
-            self._routines.append(self._tasks.start(self._remove_silent_hosts()))
-
-    async def _remove_silent_hosts(self) -> None:
-        """Through its own member: a watch on the silent host's would take that silence for an outage."""
-        async with Store(self._directory, [self._state.address]) as local:
-            await SilentHosts(local.v2).run()
 
     async def _read_from_quorum(self) -> None:
-        """For the image's health check, which knows only this error."""
+        """Tries what readiness stands for. Raises TimeoutError, the only error that the image's health check knows."""
+        if not self._is_ready:
+            raise TimeoutError
         try:
-            await self._store.members()
+            await (self._member.local if self._member else self._store).members()
         except EtcdError:
             raise TimeoutError from None
 
@@ -197,14 +199,15 @@ class Agent:
         quiet_until = self._clock() + MEMBER_START_SECONDS
         while True:
             try:
-                members = await self._store.members()
+                members = self._members = await self._read_members()
                 self._is_lost = False
                 self._following.clear()
                 self._note(members)
-                if (self._member is None or await self._member.supervisor.reconcile(members)) and not self._is_ready:
+                is_listed = self._member is None or await self._member.supervisor.reconcile(members)
+                if is_listed and self._works and not self._is_ready:
                     await self._become_ready()
             except EtcdError as error:
-                self._is_lost = True
+                self._is_lost, self._works = True, False
                 if self._is_ready or self._member is None or self._clock() > quiet_until:
                     self._following.report(error)
             except OSError as error:
@@ -212,9 +215,27 @@ class Agent:
             is_starting = not self._is_ready and self._clock() < quiet_until
             await asyncio.sleep(JOINING_SECONDS if is_starting else FOLLOW_SECONDS)
 
+    async def _read_members(self) -> list[Member]:
+        """Other members say nothing about this one. If they made the host ready, a rolling restart would go on to the
+        next host while this member is still down. A learner serves no such read."""
+        if self._member and self._state.role is not Role.LEARNER:
+            with suppress(EtcdError):
+                members = await self._member.local.members()
+                self._works = True
+                return members
+        self._works = self._member is None
+        return await self._store.members()
+
     def _note(self, members: Sequence[Member]) -> None:
-        started = [member for member in members if member.address]
-        self._use(*([one.address for one in started if one.is_learner == kind] for kind in (False, True)))
+        state = self._state
+        if self._member and (peers := self._member.peers_in(members)) != state.peers:
+            state.peers, self._is_saved = peers, False
+        # After a move, the list has this host's former address until its member has published the new one.
+        started = {one: state.address if one.name == state.name else one.address for one in members if one.address}
+        self._use(
+            [address for one, address in started.items() if not one.is_learner],
+            [address for one, address in started.items() if one.is_learner],
+        )
         if (voters := sum(not member.is_learner for member in members)) != self._voters:
             self._voters = voters
             log.log(logging.WARNING if voters == 2 else logging.INFO, "%s", tolerance(voters, voters))
@@ -224,7 +245,7 @@ class Agent:
         if voters and (sorted(voters), sorted(learners)) != (state.voters, state.learners):
             state.voters, state.learners = sorted(voters), sorted(learners)
             self._changed_at = self._clock()
-            self._store.use(voters)
+            self._store.use(state.endpoints)
             self._is_saved = False
         if not self._is_saved:  # also after a failure
             self._directory.save(state)
@@ -254,7 +275,11 @@ class Agent:
 
     async def _report(self) -> bool:
         """Returns whether the store has it."""
-        report = {"version": __version__, "registrar": self._registrar.why_not_ready() or ""}
+        report = {
+            "version": __version__,
+            "address": self._state.address,
+            "registrar": self._registrar.why_not_ready() or "",
+        }
         report["dns"] = self._dns.problem if self._dns else ""
         is_compiled = self._member.supervisor.is_compiled if self._member else None
         with suppress(EtcdError):  # `_follow` logs a lost cluster, and a full store must not keep it from being ready
@@ -269,16 +294,25 @@ class Agent:
             await self._restart_if_moved()
             try:
                 await self._renew()
-                if self._clock() >= contacted_at + (LOST_CONTACT_SECONDS if self._is_lost else CONTACT_SECONDS):
+                if self._clock() >= contacted_at + (LOST_CONTACT_SECONDS if self.why_not_ready() else CONTACT_SECONDS):
                     contacted_at = self._clock()
                     await self._contact()
+                await self._maintain_member()
                 self._saving.clear()
             except (OSError, PkiError) as error:  # a full disk must not end DNS
                 self._saving.report(error)
-            await asyncio.sleep(UPKEEP_SECONDS)
+            await asyncio.sleep(FOLLOW_SECONDS if self.why_not_ready() else UPKEEP_SECONDS)
+
+    async def _maintain_member(self) -> None:
+        if (member := self._member) and self._works:
+            self._cut_off.clear()
+            await member.maintain(self._members)
+        elif member and not self._is_lost and member.port.age > MEMBER_START_SECONDS:
+            self._cut_off.report(await member.why_cut_off())
 
     async def _restart_if_moved(self) -> None:
-        if not self._options.address and await starting.present_address(self._state) not in (None, self._state.address):
+        state, options = self._state, self._options
+        if not options.address and await starting.present_address(state, options.join) not in (None, state.local):
             raise Restart
 
     async def _renew(self) -> None:
@@ -310,19 +344,34 @@ class Agent:
 
     async def _contact(self) -> None:
         """Another agent knows whether this host was removed, and where the members are if all have changed."""
+        try:
+            known = await self._claim_address()
+        except (Removed, Duplicate):
+            raise
+        except AgentError as error:
+            if self._is_lost and self._state.others:
+                self._claiming.report(error)
+            return
+        self._claiming.clear()
+        if self._is_lost or not self._members:
+            # The other agent may know less than this one. The cluster's next response drops those that are gone.
+            self._use([*{*known["voters"], *self._state.voters}], [*{*known["learners"], *self._state.learners}])
+
+    async def _claim_address(self) -> Message:
+        state, join = self._state, self._options.join or ""
         if self._member:
-            await self._member.port.exchange()
-        with suppress(Unreachable):
-            known = await self._ask({"call": "hosts", "address": self._state.address})
-            if self._is_lost:
-                # The other agent may know less than this one. The cluster's next response drops those that are gone.
-                self._use([*{*known["voters"], *self._state.voters}], [*{*known["learners"], *self._state.learners}])
+            return await self._member.claim_address(join)
+        if self.why_not_ready() is None:
+            with suppress(Unreachable):  # thousands of hosts that stay where they are must not all ask the same agent
+                return await self._ask(presence.claim_of(state))
+        greetings = await presence.greet(self._directory, state, [*state.others, join])
+        return await presence.ask_first(self._directory, greetings, presence.claim_of(state))
 
     async def _ask(self, request: Message, seconds: float = calls.CALL_SECONDS) -> Message:
         """The host in `--join` comes last, because it may be long gone."""
         state = self._state
         try:
-            return await calls.ask_any(self._directory, state.others or state.voters, request, seconds)
+            return await calls.ask_any(self._directory, state.others or state.endpoints, request, seconds)
         except Unreachable:
             if self._options.join is None:
                 raise
@@ -331,6 +380,8 @@ class Agent:
     # Commands
 
     async def _obey(self, request: Message, _: object) -> Message:
+        if request["call"] == "ready":
+            return {"is_ready": self._is_ready}
         async with self._one_command:
             if request["call"] == "leave":
                 return {"text": await self._leave(force=request["force"])}
@@ -346,7 +397,7 @@ class Agent:
         except Removed:
             pass
         except (AgentError, EtcdError) as error:
-            if not force:
+            if not force or isinstance(error, Duplicate):
                 raise _refusal(error) from None
             text = f"{self._state.name} has left by force. If other members remain, run `etcdpyctl agent remove` there."
         for routine in self._routines:
@@ -373,7 +424,7 @@ class Agent:
         if self._member:
             await self._note_members_to_leave()
         if self._member is None or self._state.voters != [self._state.address]:
-            await self._ask({"call": "hosts", "address": self._state.address}, wire.TRANSFER_SECONDS)
+            await self._ask(presence.claim_of(self._state), wire.TRANSFER_SECONDS)
         if self._member:
             # Plain hosts must first learn of a member that has just joined.
             await asyncio.sleep(self._changed_at + 2 * FOLLOW_SECONDS - self._clock())

@@ -2,28 +2,31 @@
 
 | call | who may make it | it gets |
 |---|---|---|
-| `hello` | anybody | the authority's certificate, and the time |
+| `hello` | anybody | the authority's certificate, and the time. A host also learns who this agent is |
 | `check`, `join` | the owner of a token | a client certificate; with a token for a member, also the authority's key |
 | `hosts`, `renew`, `leave` | a host, by its certificate | the hosts; the same certificate for longer; its own removal |
+| `probe` | a host | which members' peer ports this host reaches |
 | `exchange` | a host with a member | the roster |
 """
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import socket
 import ssl
-from collections.abc import Sequence
+from collections.abc import Iterable
+from time import monotonic
 from typing import Final
 
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from etcdpy.agent import calls, credentials, wire
+from etcdpy.agent import calls, credentials, firewalls, presence, wire
 from etcdpy.agent.addresses import AGENT_PORT, parse_address
 from etcdpy.agent.directory import Directory, State
-from etcdpy.agent.errors import AgentError, Removed
-from etcdpy.agent.roster import Roster, hosts_in, parse_name
+from etcdpy.agent.errors import REMOVED, AgentError, Removed
+from etcdpy.agent.roster import Roster, hosts_in, member_addresses, parse_name
 from etcdpy.agent.store import Store
 from etcdpy.agent.tokens import Token, verify_token
 from etcdpy.agent.wire import Message
@@ -33,7 +36,7 @@ from etcdpy.registry.dns.address import Address
 log = logging.getLogger(__name__)
 
 NO_GENERATION: Final = -1
-REMOVED: Final = "this host was removed from the cluster"
+MOST_PROBES: Final = 16
 
 
 class AgentPort:
@@ -43,6 +46,11 @@ class AgentPort:
         self._authority = authority
         self._roster = roster
         self._store = store
+        self._id = credentials.own_id(directory)
+        self._started_at = monotonic()
+        self._arbiter = presence.Arbiter(directory, roster, store)
+        self.older_run: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        """Gets the address of a machine that has run with this host's key for longer."""
         self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self._tls.minimum_version = ssl.TLSVersion.TLSv1_3
         self._tls.num_tickets = 0
@@ -50,23 +58,31 @@ class AgentPort:
         self._tls.load_verify_locations(directory.authority.certificate)
         self.load_certificate()
 
+    @property
+    def age(self) -> float:
+        return monotonic() - self._started_at
+
+    @property
+    def others(self) -> set[str]:
+        return member_addresses(self._state, self._roster.hosts)
+
     def load_certificate(self) -> None:
         """For all later connections."""
         self._tls.load_cert_chain(*self._directory.server)
 
     async def serve(self) -> None:
         """Never ends."""
-        address = Address(self._state.address, AGENT_PORT)
+        address = Address(self._state.local, AGENT_PORT)
         with socket.create_server(address, family=address.family) as listening:
             await wire.Server(self.respond, self._tls, self._has_member).serve(listening)
 
     def _has_member(self, address: str) -> bool:
         return address in (*self._state.voters, *self._state.learners)
 
-    async def exchange(self, others: Sequence[str] | None = None) -> list[str]:
+    async def exchange(self, others: Iterable[str] | None = None) -> list[str]:
         """Exchanges the roster, by default with all other hosts that have a member. Returns those that are up."""
         request = {"call": "exchange", "hosts": self._roster.hosts}
-        responses = await calls.ask_all(self._directory, self._state.others if others is None else others, request)
+        responses = await calls.ask_all(self._directory, self.others if others is None else others, request)
         self._roster.merge(host for response in responses.values() for host in hosts_in(response["hosts"]))
         return [*responses]
 
@@ -74,15 +90,28 @@ class AgentPort:
         match request["call"]:
             case "hello":
                 authority = credentials.text_of(self._authority.certificate)
-                return {"authority": authority, "time": credentials.now().timestamp()}
+                public = {"authority": authority, "time": credentials.now().timestamp()}
+                return public | (self._greet(request, caller) if caller else {})
             case "check":
                 await self._validate(request)
-                return {}
+                return {"has_member": any(one.name == request["name"] for one in await self._store.members())}
             case "join":
                 return await self._join(request)
         if caller is None:
             raise AgentError("this call needs the certificate of a host")
         return await self._respond_to_host(request, caller)
+
+    def _greet(self, request: Message, caller: x509.Certificate) -> Message:
+        id = credentials.host_id(caller.public_key())
+        is_elsewhere = id == self._id and request.get("address", self._state.address) != self._state.address
+        if is_elsewhere and request["age"] > self.age and not self.older_run.done():
+            self.older_run.set_result(parse_address(request["address"]))
+        return {
+            "host": self._id,
+            "address": self._state.address,
+            "age": self.age,
+            "removed": self._roster.is_removed(id),
+        }
 
     async def _respond_to_host(self, request: Message, caller: x509.Certificate) -> Message:
         key, common_name = caller.public_key(), describe(caller).common_name
@@ -95,10 +124,12 @@ class AgentPort:
             # The roster was lost. A host without an entry could renew for ever, and `remove` would not find it.
             self._roster.record(id, common_name.removeprefix(credentials.PLAIN_PREFIX), "")
         match request["call"], common_name == credentials.ROOT:
-            case "hosts", _:
-                if name := self._roster.name_of(id):
-                    self._roster.record(id, name, parse_address(request["address"]))
+            case "hosts", has_member:
+                await self._record_address(id, request, has_member=has_member)
                 return {"hosts": self._roster.present, **self._members()}
+            case "probe", _:
+                known = {host.address for host in self._roster.present if host.address} & {*request["addresses"]}
+                return {"reaches": await firewalls.probe(self._state, sorted(known)[:MOST_PROBES])}
             case "renew", False:
                 renewed = credentials.certify(self._authority, common_name, key, caller)
                 return {"certificate": credentials.text_of(renewed)}
@@ -110,6 +141,14 @@ class AgentPort:
                 self._roster.merge(hosts_in(request["hosts"]))
                 return {"hosts": self._roster.hosts}
         raise AgentError("this host may not make this call")
+
+    async def _record_address(self, id: str, request: Message, *, has_member: bool) -> None:
+        """`status` claims nothing. An agent of 0.6.0 has looked for a running copy by itself."""
+        address = parse_address(request["address"])
+        if request.get("claims"):
+            await self._arbiter.grant(id, address, has_member=has_member, is_starting=bool(request["is_starting"]))
+        elif "claims" not in request and (name := self._roster.name_of(id)):
+            self._roster.record(id, name, address)
 
     def _members(self) -> Message:
         return {"voters": self._state.voters, "learners": self._state.learners}
@@ -128,7 +167,7 @@ class AgentPort:
         if not token.is_for_member:  # whoever has filled the roster must not keep a member from being replaced
             self._roster.refuse_if_full(id)
         for member in await self._store.members() if token.is_for_member else ():
-            if member.name not in ("", name) and member.is_at(address):
+            if member.name not in ("", name) and member.address == address:
                 raise AgentError(
                     f"the member {member.name} has the address {address}. Choose another --address, or, if it is"
                     f" gone for good, run `etcdpyctl agent remove {member.name}` on a host with a member"

@@ -19,7 +19,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 
 from etcdpy.agent import credentials, wire
 from etcdpy.agent.directory import Directory
-from etcdpy.agent.errors import AgentError, Removed, Unreachable
+from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
 from etcdpy.agent.tokens import GET_ANOTHER, Token
 from etcdpy.agent.wire import Message
 from etcdpy.base.pki.certificates import CLOCK_SKEW
@@ -73,12 +73,12 @@ async def verify_cluster(host: str, token: Token) -> ssl.SSLContext:
 async def ask_any(
     directory: Directory, hosts: Iterable[str], request: Message, seconds: float = CALL_SECONDS
 ) -> Message:
-    """The first response. Raises Removed, or the last other AgentError."""
+    """The first response. Raises Removed, Duplicate, or the last other AgentError."""
     tls, reason = context_of(directory), "it knows no other host with a member"
     for host in random.sample(distinct := sorted(set(hosts)), len(distinct)):
         try:
             return await wire.call(host, tls, request, seconds)
-        except Removed:
+        except (Removed, Duplicate):
             raise
         except AgentError as error:
             reason = str(error)

@@ -36,6 +36,7 @@ def registrar_of(etcd: AsyncClient, state: State, observer: Show | None) -> Regi
         is_forced=True,
         label_tags=("traefik",),
         naming=Naming.IDENTITY_AND_IMAGE if state.has_image_names else Naming.IDENTITY,
+        behind_nat=state.behind_nat,
         witness=witness_of(state.name),
     )
     return Registrar(etcd, rules, Layout(SERVICES, Format.JSON), observer=observer)

@@ -40,6 +40,7 @@ ROOT: Final = "root"
 """The common name of a member's host. If the operator enables authentication, this user may change the members."""
 PLAIN_PREFIX: Final = "host-"
 PEER: Final = "peer"
+PEER_DOMAIN: Final = ".agent.internal"
 
 _PEM: Final = serialization.Encoding.PEM
 
@@ -55,6 +56,19 @@ def fingerprint(key: CertificatePublicKeyTypes) -> str:
 
 def host_id(key: CertificatePublicKeyTypes) -> str:
     return fingerprint(key)[:32]
+
+
+def own_id(directory: Directory) -> str:
+    return host_id(read_certificate(directory.client.certificate).public_key())
+
+
+def peer_name(host: str) -> str:
+    """The lasting name in the peer URL of the host with this id. See `routes.py`."""
+    return host + PEER_DOMAIN
+
+
+def is_peer_name(name: str) -> bool:
+    return name.endswith(PEER_DOMAIN)
 
 
 def serial_numbers(host: str) -> range:
@@ -135,13 +149,16 @@ def renew_own(directory: Directory, state: State, authority: KeyPair) -> bool:
     """A host with the authority's key needs no other host, so a cluster recovers however long it was off. Returns
     whether a certificate was missing, due, or for another address or role."""
     is_renewed = renew_client(directory, client_name(state.name, has_member=True), authority)
-    for kind, files, name in ((Kind.SERVER, directory.server, state.name), (Kind.PEER, directory.peer, PEER)):
+    for kind, files, name, hosts in (
+        (Kind.SERVER, directory.server, state.name, {state.address, state.local}),
+        (Kind.PEER, directory.peer, PEER, {state.address, peer_name(own_id(directory))}),
+    ):
         try:
             present = read_pair(files).certificate
         except PkiError:
             present = None
-        if present is None or is_due(present) or describe(present).hosts != (state.address,):
-            renewed = certificates.issue(authority, kind, name, [state.address], _period(present))
+        if present is None or is_due(present) or {*describe(present).hosts} != hosts:
+            renewed = certificates.issue(authority, kind, name, sorted(hosts), _period(present))
             write_pair(files, renewed, replace=True)
             is_renewed = True
     return is_renewed

@@ -45,6 +45,7 @@ class Role(StrEnum):
 class State:
     name: str
     address: str
+    """Where other hosts reach this one."""
     role: Role = Role.NEW
     voters: list[str] = field(default_factory=list)
     """The addresses of the members, as last seen."""
@@ -57,6 +58,24 @@ class State:
     """The first host began without a default route, perhaps at boot, and no other host depends on its address yet."""
     has_image_names: bool = False
     """Whether containers are also found by the names of their images. A directory of 0.6.0 begins with them."""
+    behind_nat: str = ""
+    """With `--advertise-address`, the address that the host itself has."""
+    peers: dict[str, str] = field(default_factory=dict)
+    """For the name or the address in each member's peer URL, the id of its host."""
+
+    @property
+    def local(self) -> str:
+        """Where the agent and its member listen."""
+        return self.behind_nat or self.address
+
+    @property
+    def endpoints(self) -> list[str]:
+        """Where this host reaches the voters."""
+        return [*dict.fromkeys(map(self.route_to, self.voters))]
+
+    def route_to(self, address: str) -> str:
+        """Behind NAT, a host may be unable to reach its own public address."""
+        return self.local if address == self.address else address
 
     @property
     def others(self) -> list[str]:

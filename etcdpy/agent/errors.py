@@ -1,5 +1,9 @@
 """Why the agent can't do something. Each text is one line for the user, with the cure."""
 
+from typing import Final
+
+REMOVED: Final = "this host was removed from the cluster"
+
 
 class AgentError(Exception):
     pass
@@ -7,6 +11,10 @@ class AgentError(Exception):
 
 class Unreachable(AgentError):
     """Another agent has not responded."""
+
+
+class Duplicate(AgentError):
+    """Another machine already runs with this host's key."""
 
 
 class Removed(AgentError):

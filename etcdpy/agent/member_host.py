@@ -9,16 +9,18 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from etcdpy.agent import credentials
+from etcdpy.agent import credentials, firewalls, presence
 from etcdpy.agent.agent_port import AgentPort
 from etcdpy.agent.directory import Directory, Role, State
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.problems import Problem
 from etcdpy.agent.roster import Roster
+from etcdpy.agent.silence import SilentHosts
 from etcdpy.agent.starting import why_unusable
 from etcdpy.agent.store import Member, Store
-from etcdpy.agent.supervisor import Supervisor, own_member
+from etcdpy.agent.supervisor import Supervisor
 from etcdpy.agent.tasks import Tasks
+from etcdpy.agent.wire import Message
 from etcdpy.base.pki.files import read_pair
 from etcdpy.client import EtcdError
 
@@ -50,17 +52,70 @@ class MemberHost:
         self._tasks = tasks
         self._authority = read_pair(directory.authority)
         self._roster = Roster(directory, self._authority)
-        self._roster.record(
-            credentials.host_id(read_pair(directory.client).key.public_key()), state.name, state.address
-        )
+        self._id = credentials.own_id(directory)
+        known = self._roster.get(self._id)
+        self._former_address = known.address if known else ""
+        if not self._former_address:
+            self._record_address()
+        self.local = Store(directory, [state.local])
+        """Asks only this host's member."""
         self.port = AgentPort(directory, state, self._authority, self._roster, store)
         cluster = credentials.fingerprint(self._authority.key.public_key())
         self.supervisor = Supervisor(directory, state, store, cluster)
         self._serving = tasks.start(self.port.serve())
         self._supervising = tasks.start(self._supervise())
+        self._watching = tasks.start(self._remove_silent_hosts())
+        tasks.start(self._yield_to_older_run())
+
+    async def _remove_silent_hosts(self) -> None:
+        """Through its own member: a watch on the silent host's would take that silence for an outage."""
+        async with self.local:
+            await SilentHosts(self.local.v2).run()
+
+    async def _yield_to_older_run(self) -> None:
+        raise presence.duplicate(self._state.name, await self.port.older_run)
+
+    def _record_address(self) -> None:
+        self._roster.record(self._id, self._state.name, self._state.address)
+
+    async def claim_address(self, join: str) -> Message:
+        """Also exchanges the roster. Returns what the other agent knows. Raises AgentError."""
+        greetings = await presence.greet(self._directory, self._state, {*self.port.others, join}, self.port.age)
+        before = self._roster.get(self._id)
+        await self.port.exchange(greetings)  # first, so that a failed claim holds back no removal
+        known = await presence.ask_first(self._directory, greetings, presence.claim_of(self._state))
+        self._record_address()
+        if self._roster.get(self._id) != before:
+            await self.port.exchange(greetings)
+        return known
+
+    async def maintain(self, members: Sequence[Member]) -> None:
+        """The regular work while the member works. The only voter has nobody to grant its claim. After a move, it
+        keeps looking for itself at its former address instead."""
+        await self.supervisor.correct_peer_url(members)
+        if sum(not member.is_learner for member in members) == 1:
+            self._record_address()
+            if self._former_address not in ("", self._state.address):
+                await presence.greet(self._directory, self._state, [self._former_address], self.port.age)
+
+    def peers_in(self, members: Sequence[Member]) -> dict[str, str]:
+        """For `State.peers`."""
+        ids = {host.name: host.id for host in self._roster.present}
+        return {member.peer_host: ids[member.name] for member in members if member.name in ids}
+
+    async def why_cut_off(self) -> str:
+        """For the log of a host whose member doesn't work, although the cluster does."""
+        own = self._state.address
+        reaches = await firewalls.probe(self._state, [own, *self._state.others])
+        if closed := [address for address in self._state.others if not reaches[address]]:
+            return f"it can't connect to {closed[0]}. If that member runs, {firewalls.cure(own, closed[0])}"
+        if reaches[own]:
+            return f"unless it is still copying the data, {firewalls.cure('the other members', own)}"
+        return "it doesn't listen. Its own lines in this log say why"
 
     async def _supervise(self) -> None:
         await self.supervisor.run()
+        await self._tasks.stop(self._watching)
         await self._tasks.stop(self._serving)
         problem = Problem("the cluster has removed this host's member, but it can't become a plain host")
         while self._state.role.has_member:
@@ -71,6 +126,7 @@ class MemberHost:
                 await asyncio.sleep(RETRY_SECONDS)
 
     async def stop(self) -> None:
+        await self._tasks.stop(self._watching)
         await self._tasks.stop(self._supervising)
         await self._tasks.stop(self._serving)
 
@@ -93,7 +149,7 @@ class MemberHost:
         """For `leave`, which may be the way to free a full disk, and so needs no write. Raises AgentError and
         EtcdError, and then the member stays."""
         members = await self._store.members()
-        own = own_member(members, self._state)
+        own = self.supervisor.own_member(members)
         voters = [member for member in members if member != own and not member.is_learner]
         if not voters:
             raise AgentError(
@@ -104,11 +160,11 @@ class MemberHost:
             with suppress(OSError):
                 await self.port.exchange()  # it may be the only one that knows a host
             await self._hand_over(own, voters)
-            self._store.use([member.address for member in voters if member.address] or self._state.voters)
+            self._store.use([member.address for member in voters if member.address] or self._state.endpoints)
             try:
                 await self._store.remove(own)
             except EtcdError as error:
-                self._store.use(self._state.voters)
+                self._store.use(self._state.endpoints)
                 raise AgentError(
                     f"the cluster keeps this member: {error}. Start the members that are down, or remove them first"
                 ) from None
@@ -118,7 +174,7 @@ class MemberHost:
 
     async def _hand_over(self, own: Member, voters: Sequence[Member]) -> None:
         """A leader that is just removed leaves the cluster without one for an election timeout."""
-        async with Store(self._directory, [self._state.address], HAND_OVER_SECONDS) as local:
+        async with Store(self._directory, [self._state.local], HAND_OVER_SECONDS) as local:
             for voter in voters:
                 with suppress(EtcdError):
                     if (await local.v3.call("Maintenance.Status")).get("leader") == own.id:
@@ -133,7 +189,9 @@ class MemberHost:
         try:
             members = await self._store.members()
         except EtcdError as error:
-            is_voter = any(host.address in self._state.voters for host in hosts)
+            is_voter = any(
+                host.address in self._state.voters or host.id in self._state.peers.values() for host in hosts
+            )
             if not (force and is_voter and self._state.role is Role.MEMBER):
                 raise AgentError(
                     f"the cluster has no quorum: {error}. Start the members that are down. If most are gone for good,"
@@ -144,7 +202,7 @@ class MemberHost:
             member
             for member in members
             if name.lower() == (member.name.lower() or f"{member.id:x}")  # a plain host may have an id as its name
-            or (not member.name and any(member.is_at(host.address) for host in hosts))
+            or any(map(member.belongs_to, hosts))
         ]
         if not hosts and not theirs:
             raise AgentError(f"the cluster has no host named {name!r}. See `etcdpyctl agent status`")
@@ -167,5 +225,5 @@ class MemberHost:
         async with asyncio.timeout(RESTART_SECONDS):
             while True:
                 with suppress(EtcdError):
-                    return await self._store.members()
+                    return await self.local.members()
                 await asyncio.sleep(POLL_SECONDS)

@@ -31,16 +31,17 @@ NOT_INHERITED: Final = (
 """The beginnings of names. A variable that is left over from another member must not change who may connect."""
 
 
-def flags_of(directory: Directory, state: State, peers: Mapping[str, str], cluster: str) -> dict[str, object]:
-    """`peers` has the peer URL of each other member. `cluster` tells this cluster from one that was here before."""
-    members = {**peers, state.name: peer_url(state.address)}
+def flags_of(directory: Directory, state: State, peers: Mapping[str, str], cluster: str, own: str) -> dict[str, object]:
+    """`peers` has the peer URL of each other member, and `own` is the host in that of this one. `cluster` tells this
+    cluster from one that was here before."""
+    members = {**peers, state.name: peer_url(own)}
     return {
         "name": state.name,
         "data-dir": directory.data,
-        "listen-client-urls": client_url(state.address),
+        "listen-client-urls": client_url(state.local),
         "advertise-client-urls": client_url(state.address),
-        "listen-peer-urls": peer_url(state.address),
-        "initial-advertise-peer-urls": peer_url(state.address),
+        "listen-peer-urls": peer_url(state.local),
+        "initial-advertise-peer-urls": peer_url(own),
         "initial-cluster": ",".join(f"{name}={url}" for name, url in members.items()),
         "initial-cluster-state": "new" if state.role is Role.FOUNDER else "existing",
         "initial-cluster-token": cluster,
@@ -66,10 +67,11 @@ def environment_of(flags: Mapping[str, object], inherited: Mapping[str, str]) ->
     return {name: value for name, value in {**DEFAULTS, **inherited}.items() if not name.startswith(dropped)}
 
 
-async def run_member(flags: Mapping[str, object]) -> int:
+async def run_member(directory: Directory, flags: Mapping[str, object]) -> int:
     """Returns the exit code. If this is cancelled, the member stops cleanly first."""
     launcher = (sys.executable, "-I", "-S", str(Path(__file__).with_name("launcher.py")), str(os.getpid()))
-    member = (sys.executable, "-P", "-m", "etcdpy", *(f"--{name}={value}" for name, value in flags.items()))
+    program = (sys.executable, "-P", "-X", "utf8", "-m", "etcdpy.agent.member_main", str(directory.path))
+    member = (*program, *(f"--{name}={value}" for name, value in flags.items()))
     process = await asyncio.create_subprocess_exec(
         *launcher,
         *member,

@@ -19,7 +19,7 @@ from time import monotonic
 from typing import Any, Final, NamedTuple
 
 from etcdpy.agent import credentials
-from etcdpy.agent.directory import Directory, replace_file
+from etcdpy.agent.directory import Directory, State, replace_file
 from etcdpy.agent.errors import AgentError
 from etcdpy.base.pki.certificates import MAX_COMMON_NAME, KeyPair
 
@@ -45,6 +45,10 @@ class Host(NamedTuple):
     name: str
     address: str
 
+    @property
+    def is_present(self) -> bool:
+        return not self.removed_for
+
 
 def parse_name(text: str) -> str:
     """Raises ValueError."""
@@ -68,6 +72,12 @@ def read_hosts(path: Path) -> list[Host]:
         return []
 
 
+def member_addresses(state: State, hosts: Iterable[Host]) -> set[str]:
+    """Where the other hosts with a member may be: the roster learns of a move before the list of members does."""
+    moved = (host.address for host in hosts if host.is_present and host.id in state.peers.values())
+    return {*state.others, *moved} - {state.address, ""}
+
+
 class Roster:
     def __init__(self, directory: Directory, authority: KeyPair) -> None:
         self._directory = directory
@@ -85,7 +95,11 @@ class Roster:
 
     @property
     def present(self) -> list[Host]:
-        return [host for host in self._hosts.values() if not host.removed_for]
+        return [host for host in self._hosts.values() if host.is_present]
+
+    def get(self, id: str) -> Host | None:
+        """None unless the host is present."""
+        return host if (host := self._hosts.get(id)) and host.is_present else None
 
     def is_removed(self, id: str) -> bool:
         return id in self._hosts and bool(self._hosts[id].removed_for)

@@ -7,7 +7,6 @@ is found out before the first write.
 
 from __future__ import annotations
 
-import asyncio
 import json
 import logging
 import os
@@ -17,27 +16,25 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from etcdpy.agent import addresses, calls, credentials, wire
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from etcdpy.agent import addresses, calls, credentials, presence, wire
 from etcdpy.agent.addresses import Port
 from etcdpy.agent.directory import Directory, Role, State, replace_file
-from etcdpy.agent.errors import AgentError, Removed, Unreachable
-from etcdpy.agent.roster import parse_name
-from etcdpy.agent.store import REPORT_TTL, Store
+from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
+from etcdpy.agent.roster import Host, member_addresses, parse_name, read_hosts
+from etcdpy.agent.store import Store
 from etcdpy.agent.tokens import GET_ANOTHER, Token
 from etcdpy.base.names import aio
 from etcdpy.base.names.resolver import DnsError
 from etcdpy.base.pki.certificates import PkiError
 from etcdpy.base.pki.files import read_certificate, read_pair
-from etcdpy.client import EtcdError
 
 log = logging.getLogger(__name__)
 
 JOIN_SECONDS: Final = 60.0
 NAME_SECONDS: Final = 25.0
 """Enough for a look-up that begins with dead name servers."""
-ORIGINAL_SECONDS: Final = REPORT_TTL / 2
-"""A running agent reports again within this time."""
-POLL_SECONDS: Final = 0.2
 JOIN_AGAIN: Final = f"{GET_ANOTHER}, and start this one with --join and the new token"
 
 
@@ -51,6 +48,7 @@ class Options(NamedTuple):
     address: str | None = None
     image_names: bool | None = None
     """With None, the directory decides."""
+    advertise_address: str | None = None
 
 
 async def start(directory: Directory, options: Options, ports_at: Callable[[str], Sequence[Port]]) -> State:
@@ -75,34 +73,57 @@ async def _enter(directory: Directory, options: Options, ports_at: Callable[[str
     if state is None:
         _refuse_old_starter(directory, options)
     token = _token_to_use(directory, state, options)
-    if token is not None and options.join is not None:
+    has_member = state is not None and state.role.has_member
+    if token is not None and options.join is not None and not has_member:
         await _await_name(options.join)
-    name, address = _name(directory, state, options), await _address(state, options)
-    has_member = token.is_for_member if token else state is None or state.role.has_member
-    addresses.require_free([*(addresses.member_ports(address) if has_member else ()), *ports_at(address)])
-    if state is not None and address != state.address:
-        await refuse_copy(directory, state)
-    if token is not None:
-        return await _join(directory, replace(state or State("", ""), name=name, address=address), options, token)
-    if state is None:
-        is_provisional = not options.address and await addresses.next_address(()) is None
-        if is_provisional:
-            log.warning("this host has no default route. It uses %s, until it gets one before a host joins", address)
-        return _found(directory, State(name, address, is_address_provisional=is_provisional))
-    if address != state.address:
-        log.warning("this host's address has changed from %s to %s", state.address, address)
-        voters = [address if one == state.address and has_member else one for one in state.voters]
-        is_final = options.address or state.is_address_provisional or address == state.lost_address
-        lost = "" if is_final else state.lost_address or state.address
-        state = replace(state, address=address, voters=voters, lost_address=lost, is_address_provisional=False)
-        directory.save(state)
-    if not has_member:
+    name, local = _name(directory, state, options), await _address(state, options)
+    needs_member = token.is_for_member if token else state is None or has_member
+    addresses.require_free([*(addresses.member_ports(local) if needs_member else ()), *ports_at(local)])
+    here = _placed(replace(state or State("", ""), name=name), local, options)
+    if state is not None and state.role.is_in_cluster:
+        await _claim_address(directory, state, here, options.join or "")
+    if token is not None and (not has_member or await _has_lost_member(directory, here, options, token)):
+        return await _join(directory, here, options, token)
+    if state is not None:
+        return _resume(directory, state, here)
+    is_provisional = not options.address and await addresses.next_address(()) is None
+    if is_provisional:
+        log.warning("this host has no default route. It uses %s, until it gets one before a host joins", local)
+    return _found(directory, replace(here, is_address_provisional=is_provisional))
+
+
+def _placed(state: State, local: str, options: Options) -> State:
+    """The state of the same host when it has this address."""
+    address = options.advertise_address or local
+    voters = [address if one == state.address and state.role.has_member else one for one in state.voters]
+    placed = replace(state, address=address, behind_nat="" if address == local else local, voters=voters)
+    if local == state.local:
+        return placed
+    is_final = options.address or state.is_address_provisional or local == state.lost_address
+    return replace(
+        placed, lost_address="" if is_final else state.lost_address or state.local, is_address_provisional=False
+    )
+
+
+def _resume(directory: Directory, saved: State, state: State) -> State:
+    has_moved = (state.address, state.local) != (saved.address, saved.local)
+    if state.address != saved.address:
+        log.warning("this host's address has changed from %s to %s", saved.address, state.address)
+    if not state.role.has_member:
         directory.drop_member()  # a crash may have interrupted this
+    elif not state.peers and state.role is Role.MEMBER:  # version 0.6.0 has these addresses in the peer URLs
+        hosts = (host for host in read_hosts(directory.roster) if host.is_present)
+        state = replace(state, peers={host.address: host.id for host in hosts if host.address in saved.voters})
+    if has_moved:
+        directory.save(state)
+    elif state != saved:
+        with suppress(OSError):  # the agent also starts on a full disk
+            directory.save(state)
     return state
 
 
 def _token_to_use(directory: Directory, state: State | None, options: Options) -> Token | None:
-    """None if the host needs no join. Raises AgentError if it needs one, but can't."""
+    """None if the host surely needs no join. Raises AgentError if it needs one, but can't."""
     token = options.token if options.join else None
     if state is None:
         if token is None and not options.init:
@@ -119,29 +140,61 @@ def _token_to_use(directory: Directory, state: State | None, options: Options) -
     authority = read_certificate(directory.authority.certificate)
     if token is not None and token.authority != credentials.fingerprint(authority.public_key()):
         raise AgentError(f"the token is for another cluster than {directory.path}. Run `etcdpyctl agent leave` first")
-    if state.role.has_member:
-        return None
-    if problem := why_unusable(directory):
+    if not state.role.has_member and (problem := why_unusable(directory)):
         if token is None:
             raise AgentError(f"{problem}. {JOIN_AGAIN}")
         return token
     return token if is_new and token is not None and token.is_for_member else None
 
 
-async def refuse_copy(directory: Directory, state: State) -> None:
-    """A cloned machine looks like a host that has moved, and would fight with the original for its member and its
-    services. But the original goes on reporting, whereas the report of a crashed agent only grows old."""
-    if not state.role.is_in_cluster or why_unusable(directory):
+async def _claim_address(directory: Directory, saved: State, state: State, join: str) -> None:
+    """Raises Duplicate. The running agent claims again, and deals with all other failures."""
+    if why_unusable(directory):
         return
-    with suppress(EtcdError, TimeoutError):
-        async with Store(directory, state.voters, ORIGINAL_SECONDS / 3) as store, asyncio.timeout(ORIGINAL_SECONDS):
-            first = await store.report_index(state.name)
-            while await store.report_index(state.name) == first:  # noqa: ASYNC110
-                await asyncio.sleep(POLL_SECONDS)
-            raise AgentError(
-                f"{directory.path} is a copy of the directory of {state.name}, whose agent is running elsewhere."
-                " Delete this copy, and join with a token and another name"
-            )
+    others = {*member_addresses(state, read_hosts(directory.roster)), *saved.voters, join}
+    try:
+        greetings = await presence.greet(directory, state, others)
+        has_arbiter = any(map(presence.is_upgraded, greetings.values()))
+        if state.address != saved.address and not state.role.has_member and not has_arbiter:
+            await refuse_copy(directory, saved)
+        await presence.ask_first(directory, greetings, presence.claim_of(state, is_starting=True))
+    except Duplicate:
+        raise
+    except AgentError as error:
+        log.debug("the address is not granted yet: %s", error)
+
+
+async def refuse_copy(directory: Directory, saved: State) -> None:
+    """Raises Duplicate if the host still runs where this directory has last been."""
+    if not why_unusable(directory):
+        host = Host(credentials.own_id(directory), 0, 0, saved.name, saved.address)
+        async with Store(directory, saved.voters, calls.CALL_SECONDS) as store:
+            await presence.refuse_if_running(directory, store, host, "", has_member=saved.role.has_member)
+
+
+async def _has_lost_member(directory: Directory, state: State, options: Options, token: Token) -> bool:
+    """For a host with a member and a new token. A member that is cut off never hears of its removal. Only the word of
+    a cluster with a quorum counts, because a join sets the data aside."""
+    assert options.join is not None
+    key = credentials.read_key(directory.client.key) or credentials.new_key()
+    try:
+        tls = await calls.verify_cluster(options.join, token)
+        known = await wire.call(options.join, tls, {"call": "check", **_request(state, token, key)}, JOIN_SECONDS)
+    except Removed:
+        return True
+    except AgentError as error:
+        log.warning("this host keeps its member, because the new token can't be used: %s", error)
+        return False
+    if known.get("has_member", True):
+        log.info("this host's member is in the cluster, so it needs no new token")
+        state.token = token.digest
+        return False
+    log.warning("the cluster has gone on without this host's member, so it joins again")
+    return True
+
+
+def _request(state: State, token: Token, key: ec.EllipticCurvePrivateKey) -> wire.Message:
+    return {"token": token.text, "name": state.name, "address": state.address, "key": credentials.signing_request(key)}
 
 
 def why_unusable(directory: Directory) -> str:
@@ -179,24 +232,32 @@ async def _await_name(host: str) -> None:
 async def _address(state: State | None, options: Options) -> str:
     if options.address is not None:
         if not addresses.is_own(options.address):
-            raise AgentError(f"--address {options.address}: this host doesn't have it. Choose one from `ip address`")
+            raise AgentError(
+                f"--address {options.address}: this host doesn't have it. Choose one from `ip address`. If others reach"
+                " this host there through NAT, give it as --advertise-address"
+            )
         return options.address
     if state is None:
         return await addresses.first_address(options.join)
-    address = await present_address(state)
+    address = await present_address(state, options.join)
     if address is None:
-        raise AgentError(f"this host has lost the address {state.address}. Bring the network up, or give --address")
+        raise AgentError(f"this host has lost the address {state.local}. Bring the network up, or give --address")
     return address
 
 
-async def present_address(state: State) -> str | None:
+async def present_address(state: State, join: str | None = None) -> str | None:
     """For a host without `--address`. None while it has no network."""
     if state.is_address_provisional and (routed := await addresses.next_address(())):
         return routed
-    for address in (state.lost_address, state.address):
+    for address in (state.lost_address, state.local):
         if address and addresses.is_own(address):
             return address
-    return await addresses.next_address(state.others)
+    if address_to_others := await addresses.next_address(state.others):
+        return address_to_others
+    with suppress(DnsError, ValueError):  # all hosts may be in another network now
+        found = (await aio.resolve(join, NAME_SECONDS)).addresses if join else ()
+        return await addresses.next_address([one.host for one in found]) if found else None
+    return None
 
 
 def _found(directory: Directory, state: State) -> State:
@@ -215,8 +276,7 @@ async def _join(directory: Directory, state: State, options: Options, token: Tok
     assert options.join is not None
     problem = why_unusable(directory) if state.role is Role.PLAIN else ""
     key = (state.role is not Role.REMOVED and credentials.read_key(directory.client.key)) or credentials.new_key()
-    request = {"token": token.text, "name": state.name, "address": state.address}
-    request["key"] = credentials.signing_request(key)
+    request = _request(state, token, key)
     try:
         tls = await calls.verify_cluster(options.join, token)
         await wire.call(options.join, tls, {"call": "check", **request}, JOIN_SECONDS)
@@ -230,6 +290,8 @@ async def _join(directory: Directory, state: State, options: Options, token: Tok
         log.warning("%s, so it joins again", problem)
     if not state.role.is_in_cluster:
         directory.save(replace(state, role=Role.NEW))
+    elif state.role.has_member:
+        directory.save(replace(state, role=Role.PLAIN))
     directory.drop_member()
     replace_file(directory.client.key, credentials.text_of_key(key).encode())
     try:
@@ -247,7 +309,7 @@ def _accept(directory: Directory, state: State, token: Token, granted: wire.Mess
         replace_file(directory.roster, json.dumps(granted["hosts"]).encode())
     role = Role.LEARNER if token.is_for_member else Role.PLAIN
     state = replace(state, role=role, voters=granted["voters"], learners=granted["learners"], token=token.digest)
-    state.lost_address, state.is_address_provisional = "", False
+    state = replace(state, lost_address="", is_address_provisional=False, peers={})
     directory.save(state)
     return state
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
-from etcdpy.agent import calls
+from etcdpy.agent import addresses, calls, firewalls, presence
 from etcdpy.agent.addresses import address_in, peer_url
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import Unreachable
@@ -46,12 +47,15 @@ class Facts(NamedTuple):
     responses: Mapping[str, Mapping[str, Any]]
     """That to `Maintenance.Status`, by the address of each member that is up."""
     reports: Mapping[str, Mapping[str, Any]]
+    probes: Mapping[str, Mapping[str, bool]] = MappingProxyType({})
+    """By the address of each member whose agent responds: the peer ports that it reaches."""
 
 
 def tolerance(voters: int, up: int) -> str:
     spare = up - (voters // 2 + 1)
     if spare < 0:
-        return f"Only {up} of {voters} voters respond, so the cluster has no quorum. Start the others."
+        cure = f"Start those that are down. {presence.GIVE_JOIN}."
+        return f"Only {up} of {voters} voters respond, so the cluster has no quorum. {cure}"
     if up < voters:
         return f"{up} of {voters} voters respond, and {spare or 'no'} more may fail."
     if voters <= 2:
@@ -64,6 +68,9 @@ def status_of(facts: Facts) -> Status:
     voters = [member for member in facts.members if not member.is_learner]
     up = sum(member.address in facts.responses for member in voters)
     spare = up - (len(voters) // 2 + 1)
+    summary = tolerance(len(voters), up)
+    if spare >= 0 and not any(response.get("leader") for response in facts.responses.values()):
+        spare, summary = -1, f"{up} of {len(voters)} voters respond, but none has a leader, so there is no quorum."
     rows = [_row_of_member(member, facts) for member in facts.members]
     with_member = {row.name for row in rows}
     for host in facts.hosts:
@@ -72,15 +79,26 @@ def status_of(facts: Facts) -> Status:
             # Reports neither arrive nor expire without a quorum.
             rows.append(row if spare >= 0 else row._replace(healthy=False, notes=["unknown without a quorum"]))
     rows.sort(key=lambda row: (row.role == "plain", row.name))
-    return Status(rows, len(voters), spare >= 0, max(spare, 0), tolerance(len(voters), up))
+    return Status(rows, len(voters), spare >= 0, max(spare, 0), summary)
+
+
+def _name_and_address(member: Member, hosts: Sequence[Host]) -> tuple[str, str]:
+    """Without a quorum, only the roster knows of a move."""
+    host = next(filter(member.belongs_to, hosts), None)
+    listed = member.address or address_in(next(iter(member.peer_urls), ""))
+    return (host.name, host.address or listed) if host else (member.name or f"{member.id:x}", listed)
 
 
 def _row_of_member(member: Member, facts: Facts) -> Row:
-    address = member.address or address_in(next(iter(member.peer_urls), ""))
-    name = member.name or next((host.name for host in facts.hosts if host.address == address), "") or f"{member.id:x}"
+    name, address = _name_and_address(member, facts.hosts)
     row = _row(name, address, "learner" if member.is_learner else "member", facts.reports.get(name))
     response = facts.responses.get(member.address)
-    if not member.address:
+    blocked = [firewalls.cure(*pair) for pair in firewalls.blocked(facts.probes) if address in pair]
+    if blocked and (member.is_learner or not (response or {}).get("leader")):
+        problems = [f"the member is cut off: {', and '.join(blocked)}"]
+    elif response is None and name in facts.reports and (not member.address or address in facts.probes):
+        problems = [_why_agent_runs_alone(address, facts)]
+    elif not member.address:
         problems = [f"its join is not complete: start its agent, or run `etcdpyctl agent remove {name}`"]
     elif response is None:
         problems = ["the member doesn't respond"]
@@ -88,7 +106,14 @@ def _row_of_member(member: Member, facts: Facts) -> Row:
         problems = [*map(_printable, response.get("errors", ()))] or ["no leader"] * (not response.get("leader"))
     is_leader = response is not None and response.get("leader") == member.id
     slow = ["the member is not compiled, so it is slower: install the wheel or the image"] * (row.compiled is False)
-    return row._replace(healthy=not problems, leader=is_leader, notes=problems or [*row.notes, *slow])
+    return row._replace(healthy=not problems, leader=is_leader, notes=problems or [*blocked, *row.notes, *slow])
+
+
+def _why_agent_runs_alone(address: str, facts: Facts) -> str:
+    if address in facts.probes and not facts.probes[address].get(address):
+        return "the member doesn't respond, but its agent runs: see its log"
+    ports = f"{addresses.CLIENT_PORT}, {addresses.PEER_PORT} and {addresses.AGENT_PORT}"
+    return f"its agent runs, but the member doesn't respond: open TCP ports {ports} from the other hosts to {address}"
 
 
 def _row(name: str, address: str, role: str, report: Mapping[str, Any] | None) -> Row:
@@ -107,17 +132,26 @@ def _printable(value: object) -> str:
 async def gather_facts(directory: Directory, state: State) -> Facts:
     """Raises Removed."""
     hosts, (members, reports) = await asyncio.gather(_hosts(directory, state), _stored(directory, state))
-    addresses = [member.address for member in members if member.address]
-    responses = await asyncio.gather(*(_member_status(directory, address) for address in addresses))
-    found = {address: one for address, one in zip(addresses, responses, strict=True) if one is not None}
-    return Facts(hosts, members, found, reports)
+    places = {member: _name_and_address(member, hosts)[1] for member in members}
+    started = {member.address: state.route_to(place) for member, place in places.items() if member.address}
+    asking = asyncio.gather(*(_member_status(directory, place) for place in started.values()))
+    responses, probes = await asyncio.gather(asking, _probes(directory, state, [*filter(None, places.values())]))
+    found = {address: one for address, one in zip(started, responses, strict=True) if one is not None}
+    return Facts(hosts, members, found, reports, probes)
+
+
+async def _probes(directory: Directory, state: State, places: list[str]) -> dict[str, dict[str, bool]]:
+    routes = {state.route_to(place): place for place in places}
+    responses = await calls.ask_all(directory, routes, {"call": "probe", "addresses": places})
+    return {routes[route]: response["reaches"] for route, response in responses.items()}
 
 
 async def _hosts(directory: Directory, state: State) -> list[Host]:
     if state.role.has_member:
-        return [host for host in read_hosts(directory.roster) if not host.removed_for]
+        hosts = [host for host in read_hosts(directory.roster) if host.is_present]
+        return [host._replace(address=state.address) if host.name == state.name else host for host in hosts]
     with suppress(Unreachable):
-        request = {"call": "hosts", "address": state.address}
+        request = {"call": "hosts", "address": state.address, "claims": False}
         return hosts_in((await calls.ask_any(directory, state.voters, request))["hosts"])
     return [Host("", 0, 0, state.name, state.address)]
 
@@ -125,7 +159,7 @@ async def _hosts(directory: Directory, state: State) -> list[Host]:
 async def _stored(directory: Directory, state: State) -> tuple[list[Member], dict[str, dict[str, Any]]]:
     """If no member responds, those that this host has last seen."""
     members = [Member(0, "", (peer_url(address),), address, False) for address in state.voters]
-    async with Store(directory, state.voters, ASK_SECONDS) as store:
+    async with Store(directory, state.endpoints, ASK_SECONDS) as store:
         with suppress(EtcdError):
             members = await store.members(quorum=False)
             return members, await store.reports()

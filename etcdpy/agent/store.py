@@ -9,8 +9,10 @@ from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from typing import Any, Final, NamedTuple, Self
 
-from etcdpy.agent.addresses import address_in, client_url, peer_url
+from etcdpy.agent.addresses import address_in, client_url, host_in, peer_url
+from etcdpy.agent.credentials import peer_name
 from etcdpy.agent.directory import Directory
+from etcdpy.agent.roster import Host
 from etcdpy.client import AsyncClient, EtcdError, KeyExists, KeyNotFound, Unavailable, UnknownOutcome, membership, v3
 
 TOKENS: Final = "/_agent/tokens"
@@ -32,8 +34,13 @@ class Member(NamedTuple):
     """From its client URL, which only the member itself can set. Empty until it has started."""
     is_learner: bool
 
-    def is_at(self, address: str) -> bool:
-        return peer_url(address) in self.peer_urls
+    @property
+    def peer_host(self) -> str:
+        return host_in(next(iter(self.peer_urls), ""))
+
+    def belongs_to(self, host: Host) -> bool:
+        """By the name, because a restore gives it a new id and any peer URL. Before its start, it has only the URL."""
+        return self.name == host.name if self.name else self.peer_host in (peer_name(host.id), host.address)
 
 
 class Store:
@@ -78,14 +85,14 @@ class Store:
             for one in listed.members
         ]
 
-    async def add_learner(self, address: str) -> None:
-        await self.v3.run(membership.add_learner(self.v3.session, [peer_url(address)]))
+    async def add_learner(self, peer_host: str) -> None:
+        await self.v3.run(membership.add_learner(self.v3.session, [peer_url(peer_host)]))
 
     async def promote(self, member: Member) -> None:
         await self.v3.run(membership.promote(self.v3.session, f"{member.id:x}"))
 
-    async def move(self, member: Member, address: str) -> None:
-        await self.v3.run(membership.update(self.v3.session, f"{member.id:x}", [peer_url(address)]))
+    async def set_peer_url(self, member: Member, peer_host: str) -> None:
+        await self.v3.run(membership.update(self.v3.session, f"{member.id:x}", [peer_url(peer_host)]))
 
     async def remove(self, member: Member) -> None:
         """The cluster refuses if it would lose its quorum."""
@@ -130,9 +137,10 @@ class Store:
             await self.v2.refresh(f"{REPORTS}/{name}", REPORT_TTL)
             return True
 
-    async def report_index(self, name: str) -> int:
-        """It rises with each report. Raises KeyNotFound without one."""
-        return (await self.v2.get(f"{REPORTS}/{name}")).modified_index
+    async def last_report(self, name: str) -> tuple[int, dict[str, Any]]:
+        """With its index, which rises each time. Raises KeyNotFound without one."""
+        node = await self.v2.get(f"{REPORTS}/{name}")
+        return node.modified_index, _report_in(node.value) or {}
 
     async def withdraw_report(self, name: str) -> None:
         await self.v2.delete(f"{REPORTS}/{name}")
@@ -141,7 +149,13 @@ class Store:
         found = {}
         with suppress(KeyNotFound):
             for node in await self.v2.ls(REPORTS):
-                with suppress(ValueError, RecursionError):
-                    if isinstance(report := json.loads(node.value or ""), dict):
-                        found[node.key.rpartition("/")[2]] = report
+                if (report := _report_in(node.value)) is not None:
+                    found[node.key.rpartition("/")[2]] = report
         return found
+
+
+def _report_in(value: str | None) -> dict[str, Any] | None:
+    with suppress(ValueError, RecursionError):
+        if isinstance(report := json.loads(value or ""), dict):
+            return report
+    return None

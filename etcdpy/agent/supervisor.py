@@ -5,7 +5,8 @@ Each step compares the list with the directory, and needs no memory of earlier s
 - Without data, the member is added as a learner. An entry that it had before is removed first, because a member that
   has forgotten its votes must not keep its id.
 - A learner that has started is promoted. The leader refuses that until it has caught up.
-- A member whose peer URL is not this host's address updates it.
+- A member whose peer URL lacks its host's lasting name gets it, as after an upgrade or a restore. Members of 0.6.0
+  can't use such a name, so while the cluster has one, the URL has the host's address.
 """
 
 from __future__ import annotations
@@ -17,10 +18,12 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
+from etcdpy.agent import calls, credentials, presence
 from etcdpy.agent.addresses import peer_url
 from etcdpy.agent.directory import Directory, Role, State
 from etcdpy.agent.member_process import flags_of, run_member, would_be_compiled
 from etcdpy.agent.problems import Problem
+from etcdpy.agent.roster import Host
 from etcdpy.agent.store import Member, Store
 from etcdpy.client import EtcdError
 
@@ -33,15 +36,22 @@ STABLE_SECONDS: Final = 30.0
 ASK_SECONDS: Final = 2.0
 
 
-def own_member(members: Sequence[Member], state: State) -> Member | None:
-    """By the name, because a restore or a rebuild gives it a new id. Only a member that has started has a name."""
-    named = (member for member in members if member.name == state.name)
-    unnamed = (member for member in members if not member.name and member.is_at(state.address))
-    return next(named, None) or next(unnamed, None)
+async def are_all_upgraded(directory: Directory, state: State, members: Sequence[Member]) -> bool:
+    """Whether no member has an agent of 0.6.0. The first lasting name proves it for good, also while hosts are down."""
+    started = [member for member in members if member.name]
+    if any(credentials.is_peer_name(member.peer_host) for member in started):
+        return True
+    others = [member.address for member in started if member.name != state.name]
+    greetings = await calls.ask_all(directory, others, {"call": "hello"})
+    return all(presence.is_upgraded(greetings.get(address, {})) for address in others)
 
 
 class Supervisor:
     def __init__(self, directory: Directory, state: State, store: Store, cluster: str) -> None:
+        self._host = Host(credentials.own_id(directory), 0, 0, state.name, state.address)
+        self._lasting_name = credentials.peer_name(self._host.id)
+        has_lasting_name = self._lasting_name in state.peers or state.role is Role.FOUNDER
+        self._peer_host = self._lasting_name if has_lasting_name else state.address
         self._directory = directory
         self._state = state
         self._store = store
@@ -51,6 +61,9 @@ class Supervisor:
         self._goes_on_alone = False
         self.is_compiled = False
 
+    def own_member(self, members: Sequence[Member]) -> Member | None:
+        return max((one for one in members if one.belongs_to(self._host)), key=lambda one: one.name, default=None)
+
     def go_on_alone(self) -> None:
         """The next start makes it the only member of the cluster."""
         self._goes_on_alone = True
@@ -59,11 +72,12 @@ class Supervisor:
         """Returns when the cluster has removed the member."""
         clock, backoff = asyncio.get_running_loop().time, FIRST_BACKOFF_SECONDS
         while True:
-            flags = flags_of(self._directory, self._state, await self._peers(), self._cluster)
+            peers = await self._peers()
+            flags = flags_of(self._directory, self._state, peers, self._cluster, self._peer_host)
             if self._goes_on_alone:
                 flags["force-new-cluster"], self._goes_on_alone = "true", False
             self.is_compiled, started = would_be_compiled(), clock()
-            code = await run_member(flags)
+            code = await run_member(self._directory, flags)
             if await self._is_unlisted():
                 if self._state.role is Role.MEMBER:
                     return
@@ -78,7 +92,7 @@ class Supervisor:
         """False without a quorum, which may need this very member."""
         with suppress(EtcdError, TimeoutError):
             async with asyncio.timeout(ASK_SECONDS):
-                return own_member(await self._store.members(), self._state) is None
+                return self.own_member(await self._store.members()) is None
         return False
 
     async def _peers(self) -> dict[str, str]:
@@ -86,7 +100,7 @@ class Supervisor:
         while not self._directory.has_data and self._state.role is not Role.FOUNDER:
             try:
                 # A new connection, because an old one would survive the removal of this host.
-                async with Store(self._directory, self._state.voters) as store:
+                async with Store(self._directory, self._state.endpoints) as store:
                     peers = await self._add_learner(store)
             except EtcdError as error:
                 self._adding.report(error)
@@ -103,25 +117,35 @@ class Supervisor:
             log.warning("%s has no data, so the member joins again as a learner", self._directory.data)
             self._become(Role.LEARNER)
         for member in members:
-            if member.name == state.name or member.is_at(state.address):
+            if member.belongs_to(self._host):
                 await store.remove(member)
             elif member.address:
                 peers[member.name] = peer_url(member.address)  # any client can change the listed one
-        await store.add_learner(state.address)
+        await self._choose_peer_host(members)
+        await store.add_learner(self._peer_host)
         return peers
 
-    async def reconcile(self, members: Sequence[Member]) -> bool:
-        """Takes the next step. Returns whether the member votes, at this host's address."""
-        own = own_member(members, self._state)
-        if own is None or not own.name or not self._directory.has_data:
-            return False
-        if not own.is_at(self._state.address):
+    async def _choose_peer_host(self, members: Sequence[Member]) -> None:
+        is_lasting = await are_all_upgraded(self._directory, self._state, members)
+        self._peer_host = self._lasting_name if is_lasting else self._state.address
+
+    async def correct_peer_url(self, members: Sequence[Member]) -> None:
+        """Call it only while the member works."""
+        own = self.own_member(members)
+        await self._choose_peer_host(members)
+        if own is not None and own.peer_urls != (peer_url(self._peer_host),):
             try:
-                await self._store.move(own, self._state.address)
+                await self._store.set_peer_url(own, self._peer_host)
             except EtcdError as error:
                 self._moving.report(error)
-                return False
-            log.info("the member has told the others its address %s", self._state.address)
+            else:
+                log.info("the member's peer URL is now %s", peer_url(self._peer_host))
+
+    async def reconcile(self, members: Sequence[Member]) -> bool:
+        """Takes the next step. Returns whether the member votes, and is listed at this host's address."""
+        own = self.own_member(members)
+        if own is None or own.address != self._state.address or not self._directory.has_data:
+            return False
         if own.is_learner:
             with suppress(EtcdError):  # it has not caught up yet
                 await self._store.promote(own)

@@ -24,7 +24,7 @@ from cryptography import x509
 
 from etcdpy.agent.addresses import AGENT_PORT
 from etcdpy.agent.credentials import ROOT
-from etcdpy.agent.errors import AgentError, Removed, Unreachable
+from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
 from etcdpy.base.golang.openssl import describe
 from etcdpy.base.names import aio
 from etcdpy.base.pki import certificates
@@ -92,7 +92,8 @@ async def _ask(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, reque
 
 def _unless_refusal(response: Message) -> Message:
     if "error" in response:
-        raise (Removed if response.get("removed") else AgentError)(response["error"])
+        kind = Removed if response.get("removed") else Duplicate if response.get("duplicate") else AgentError
+        raise kind(response["error"])
     return response
 
 
@@ -209,7 +210,11 @@ class Server:
         try:
             return await self._handler(request, caller)
         except AgentError as error:
-            return {"error": str(error), "removed": isinstance(error, Removed)}
+            return {
+                "error": str(error),
+                "removed": isinstance(error, Removed),
+                "duplicate": isinstance(error, Duplicate),
+            }
         except EtcdError as error:
             return {"error": f"the cluster has failed: {error}. See `etcdpyctl agent status`, and try again"}
         except OSError as error:

@@ -38,6 +38,7 @@ from etcdpy.base.pki.certificates import PkiError
 from etcdpy.base.pki.files import read_pair
 from etcdpy.cli.catalog import serve_catalog
 from etcdpy.cli.dns import Settings, serve_dns
+from etcdpy.cli.etcdctl.program import AGENT_DIRECTORY
 from etcdpy.cli.service.flags import read_address
 from etcdpy.cli.serving import monitored, until_stopped
 from etcdpy.client import AsyncClient, EtcdError
@@ -53,7 +54,7 @@ CATALOG_PORT: Final = 8500
 DNS_TTL: Final = 5
 LONGEST_TTL: Final = 100 * 365 * 86_400
 FOUNDING_SECONDS: Final = 30.0
-STARTING_SECONDS: Final = 5.0
+STARTING_SECONDS: Final = 10.0
 
 agent = click.Group("agent")
 
@@ -100,7 +101,7 @@ def _seconds(text: str) -> float:
 _directory = click.option(
     "--dir",
     "directory",
-    default="/var/lib/etcdpy-agent",
+    default=str(AGENT_DIRECTORY),
     show_default=True,
     metavar="DIRECTORY",
     callback=_parsed(_directory_at),
@@ -171,6 +172,12 @@ def _http_address(text: str) -> Address:
     help="Where other hosts reach this one.  [default: the address that leads to them, or that of the default route]",
 )
 @click.option(
+    "--advertise-address",
+    metavar="IP",
+    callback=_parsed(parse_address),
+    help="Where other hosts reach this one through NAT, as in a cloud. The agent still listens at --address.",
+)
+@click.option(
     "--dns-listen",
     metavar="IP:PORT",
     callback=_parsed(Address.parse),
@@ -228,7 +235,7 @@ async def _run(directory: Directory, options: Options, servers: Servers) -> None
         raise AgentError(extras.advice("a host with a member", "server", ModuleNotFoundError(name=missing[0])))
     with directory.locked():
         state = await start(directory, options, servers.ports_at)
-        parts, docker = Parts(), DockerDns(directory, state.address, servers.dns, click.echo)
+        parts, docker = Parts(), DockerDns(directory, state.local, servers.dns, click.echo)
         services = (partial(servers.serve_dns, docker, parts.add), partial(servers.serve_catalog, parts.add))
         async with monitored(Listen(*servers.metrics) if servers.metrics else None, parts.metrics, parts.why_not_ready):
             await run_agent(directory, state, options, services, parts.add, docker)
@@ -243,7 +250,7 @@ def token(directory: Directory, member: bool, ttl: float, rotate: bool) -> None:
     """Print a token with which other hosts can join. It works on each host with a member."""
 
     async def generation() -> int:
-        async with Store(directory, state.voters) as store:
+        async with Store(directory, state.endpoints) as store:
             return await store.generation_for_new_token(rotate=rotate)
 
     with _failures():
@@ -255,15 +262,26 @@ def token(directory: Directory, member: bool, ttl: float, rotate: bool) -> None:
 
 
 def _wait_until_joined(directory: Directory) -> State:
-    """`docker run --detach` returns before the agent has founded its cluster, and `token` is the next command."""
-    patience = {Role.NEW: STARTING_SECONDS, Role.FOUNDER: FOUNDING_SECONDS}
+    """`docker run --detach` returns before the agent has entered its cluster, and the next command follows."""
+    patience = {None: STARTING_SECONDS, Role.NEW: FOUNDING_SECONDS, Role.FOUNDER: FOUNDING_SECONDS}
     began = time.monotonic()
     while directory.path.exists():
         state = directory.load()
-        if time.monotonic() >= began + patience.get(state.role if state else Role.NEW, 0):
+        is_due = time.monotonic() >= began + patience.get(state.role if state else None, 0)
+        if is_due and not _is_about_to_be_ready(directory):
             break
         time.sleep(0.1)
     return directory.joined()
+
+
+def _is_about_to_be_ready(directory: Directory) -> bool:
+    """A host writes its key when it joins. If it isn't ready soon after that, `status` must say why."""
+    try:
+        if not 0 <= time.time() - directory.client.key.stat().st_mtime < STARTING_SECONDS:
+            return False
+        return not asyncio.run(wire.call_local(directory.control, {"call": "ready"}))["is_ready"]
+    except (FileNotFoundError, AgentError) as error:
+        return isinstance(error, Unreachable)
 
 
 @agent.command()
@@ -275,7 +293,7 @@ def status(directory: Directory, write_out: str) -> None:
     The exit code is 1 if the cluster has no quorum.
     """
     with _failures():
-        state = directory.joined()
+        state = _wait_until_joined(directory)
         if problem := why_unusable(directory):
             raise AgentError(f"{problem}. Start its agent, which says what to do")
         found = status_of(asyncio.run(gather_facts(directory, state)))
@@ -303,7 +321,7 @@ def env(directory: Directory) -> None:
     Use it as: eval "$(etcdpyctl agent env)"
     """
     with _failures():
-        variables = {"ENDPOINTS": ",".join(map(client_url, directory.joined().voters))}
+        variables = {"ENDPOINTS": ",".join(map(client_url, _wait_until_joined(directory).endpoints))}
     files = {
         "CACERT": directory.authority.certificate,
         "CERT": directory.client.certificate,

@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
-from etcdpy.agent import addresses, credentials
+from etcdpy.agent import credentials
 from etcdpy.agent.addresses import client_url
 from etcdpy.agent.agent import leave_while_stopped
 from etcdpy.agent.directory import Role
@@ -71,7 +71,7 @@ def test_an_expired_host_says_so_and_comes_back_with_its_data_also_if_all_have_e
 
 @pytest.mark.long
 def test_an_abandoned_learner_costs_no_quorum_blocks_nobody_and_can_go_on_or_be_removed(hosts):
-    async def never_starts(_):
+    async def never_starts(*_):
         await asyncio.Event().wait()
 
     async def scenario():
@@ -156,7 +156,7 @@ def test_with_users_a_plain_host_cannot_change_the_members_and_the_agents_go_on(
             answer = await store.v2.run(store.v2.session.ask(Request("DELETE", f"/v2/members/{member.id:x}")))
             assert answer.status == 401
         await second.command("leave")
-        assert addresses.address_in((await plain.members())["first"].peer_urls[0]) == first.address
+        assert (await plain.members())["first"].address == first.address
 
     hosts.run(scenario())
 
@@ -240,7 +240,8 @@ def test_a_member_comes_back_after_its_end_the_loss_of_its_data_and_a_move(hosts
         await third.start(address=third.address)
 
         async def has_moved():
-            return (await first.members())["m2"][::2] == (id, (addresses.peer_url(third.address),), False)
+            own = (await first.members())["m2"]
+            return (own.id, own.address, own.is_learner) == (id, third.address, False)
 
         await soon(has_moved)
         await third.until(lambda: all_know([first, third], [first, second, third]))

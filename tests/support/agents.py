@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import itertools
 import os
+import shutil
 import sys
 import time
 from datetime import timedelta
@@ -21,6 +22,7 @@ from etcdpy.agent import calls, credentials, wire
 from etcdpy.agent.agent import Restart, run_agent
 from etcdpy.agent.directory import Directory, Role
 from etcdpy.agent.errors import AgentError
+from etcdpy.agent.routes import Routes
 from etcdpy.agent.starting import Options, start
 from etcdpy.agent.status import gather_facts, status_of
 from etcdpy.agent.store import Store
@@ -42,6 +44,7 @@ QUICK_AGENT = {
     "agent.UPKEEP_SECONDS": 0.5,
     "agent.LOST_CONTACT_SECONDS": 2.0,
     "agent.FAREWELL_SECONDS": 0.2,
+    "presence.START_SECONDS": 1.0,
     "supervisor.FIRST_BACKOFF_SECONDS": 0.05,
     "supervisor.would_be_compiled": lambda: False,
 }
@@ -103,12 +106,23 @@ class Host:
                 if (await asyncio.wait([self.task], timeout=0.05))[0]:
                     raise AssertionError(f"{self.name} has ended: {self.task.result()}")
 
+    async def is_ready(self) -> bool:
+        await self.until(self.directory.control.exists)
+        return (await wire.call_local(self.directory.control, {"call": "ready"}))["is_ready"]
+
+    def clone(self) -> Host:
+        """Another machine with the same files and flags, except for its address."""
+        copy = self._hosts.new(self.name)
+        copy.options = self.options._replace(address=copy.address)
+        shutil.copytree(self.directory.path, copy.directory.path, ignore=shutil.ignore_patterns("*.sock"))
+        return copy
+
     async def stop(self) -> None:
         if self.task is not None and self.task.cancel():
             await asyncio.wait([self.task])
 
     def store(self, *at: Host) -> Store:
-        store = Store(self.directory, [host.address for host in at] or self.state.voters, SECONDS / 2)
+        store = Store(self.directory, [host.address for host in at] or self.state.endpoints, SECONDS / 2)
         store.v3.session.waits = True
         return store
 
@@ -177,13 +191,13 @@ class Hosts:
         await first.until(lambda: all_know(all, all))
         return all
 
-    async def _run_member(self, flags) -> int:
+    async def _run_member(self, agent, flags) -> int:
         has_data = any(flags["data-dir"].glob("member/wal/*.wal"))
         machine = Machine(lambda _: has_data, known_addresses, None, None)
         config = parse([f"--{name}={value}" for name, value in flags.items()], QUICK_MEMBER, machine)
         directory = DataDir.open(config.data_dir, config.wal_dir)
         try:
-            server = await open_server(config, directory)
+            server = await open_server(config, directory, Routes(agent).connect)
             try:
                 await server.start()
                 self.servers[config.data_dir] = server

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -71,6 +72,7 @@ DEFAULT_SECONDS: Final = 5.0
 CHECKOUT_CA: Final = Path("pki", "ca.pem")
 CHECKOUT_ENDPOINTS: Final = "https://127.0.0.1:2379,https://127.0.0.1:22379,https://127.0.0.1:32379"
 """The CA and the client URLs of the cluster that `make run` starts."""
+AGENT_DIRECTORY: Final = Path("/var/lib/etcdpy-agent")
 
 
 def find(words: Sequence[str]) -> tuple[Command | None, Sequence[str]]:
@@ -89,7 +91,8 @@ def _module(name: str) -> Any:
 
 
 def target_of(flags: Options, environment: Mapping[str, str], *, in_checkout: bool, has_default: bool = True) -> Target:
-    """Flags have priority over variables. With `in_checkout`, the default is the cluster of `make run`."""
+    """Flags have priority over variables. With `in_checkout`, the default is the cluster of `make run`, or else that
+    of this host's agent."""
 
     def setting(*names: str) -> str:
         for name in names:
@@ -105,16 +108,18 @@ def target_of(flags: Options, environment: Mapping[str, str], *, in_checkout: bo
         endpoints, ca = CHECKOUT_ENDPOINTS, ca or str(CHECKOUT_CA)
     if domain := setting("discovery-srv"):
         endpoints = ",".join(_module("discovery").discover(domain))
-    for file in (setting("cert-file"), setting("key-file"), ca):
-        if file and not Path(file).is_file():
-            raise ValueError(f"open {file}: no such file or directory")
+    cert, key = setting("cert-file"), setting("key-file")
+    if in_checkout and not (endpoints or domain or ca or cert or key):
+        endpoints, ca, cert, key = _settings_of_agent()
+    if missing := [file for file in (cert, key, ca) if file and not Path(file).is_file()]:
+        raise ValueError(f"open {missing[0]}: no such file or directory")
     user, colon, password = setting("username").partition(":")
     seconds = flags["total-timeout"] or _seconds_in(environment)
     return Target(
         (),
         ca or None,
-        setting("cert-file") or None,
-        setting("key-file") or None,
+        cert or None,
+        key or None,
         user or None,
         password if colon or not user else setting("password") or ask_password("Password: "),
         seconds or DEFAULT_SECONDS,
@@ -122,6 +127,22 @@ def target_of(flags: Options, environment: Mapping[str, str], *, in_checkout: bo
         not flags["no-sync"],
         0.0 if seconds else DEFAULT_SECONDS,
     ).at(endpoints or DEFAULT_ENDPOINTS)
+
+
+def _settings_of_agent() -> tuple[str, str, str, str]:
+    """The endpoints, the CA, the certificate and the key. All are empty unless this user may read the agent's key."""
+    if os.access(AGENT_DIRECTORY, os.R_OK | os.X_OK):
+        with suppress(ImportError):  # the clients alone are installed
+            from etcdpy.agent.addresses import client_url  # only here, because commands must start quickly
+            from etcdpy.agent.directory import Directory
+            from etcdpy.agent.errors import AgentError
+
+            agent = Directory(AGENT_DIRECTORY)
+            with suppress(AgentError, OSError):
+                if os.access(agent.client.key, os.R_OK):
+                    urls = ",".join(map(client_url, agent.joined().endpoints))
+                    return urls, str(agent.authority.certificate), str(agent.client.certificate), str(agent.client.key)
+    return "", "", "", ""
 
 
 def _seconds_in(environment: Mapping[str, str]) -> float | None:

@@ -19,7 +19,9 @@ FIRST_RESULTS_SECONDS: Final = 10.0
 class Checks:
     """Runs the checks of the instances that Docker takes for healthy. `changed` is called after a new result."""
 
-    def __init__(self, changed: Callable[[], None]) -> None:
+    def __init__(self, changed: Callable[[], None], routes: Mapping[str, str] | None = None) -> None:
+        """`routes` tells where to check the instances with an address that this host may be unable to reach."""
+        self._routes = routes or {}
         self._changed = changed
         self._running: dict[object, Checking] = {}
         self._result = asyncio.Event()
@@ -60,7 +62,8 @@ class Checks:
                 loop.call_soon_threadsafe(self._changed)
 
         loop = asyncio.get_running_loop()
-        checking = Checking(instance, plan.check_of(instance), plan.policy, passing_for=_trust_seconds(instance, plan))
+        check = plan.check_of(replace(instance, address=self._routes.get(instance.address, instance.address)))
+        checking = Checking(instance, check, plan.policy, passing_for=_trust_seconds(instance, plan))
         checking.start(report)
         return checking
 

@@ -173,8 +173,9 @@ class Daemon:
 
     async def read_file(self, id: str, path: str) -> str:
         """A small file of a container, or "". aiodocker's `get_archive` would load one of any size into memory."""
-        with contextlib.suppress(DockerError, tarfile.TarError):
-            async with self._docker._query(f"containers/{id}/archive", params={"path": path}) as response:
+        url, timeout = f"{self._docker.docker_host}/containers/{id}/archive", ClientTimeout(total=ANSWER_SECONDS)
+        with contextlib.suppress(tarfile.TarError):  # the body of a refusal
+            async with self._docker.session.get(url, params={"path": path}, timeout=timeout) as response:
                 data = b""
                 while part := await response.content.read(FILE_BYTES - len(data)):
                     data += part

@@ -59,7 +59,7 @@ class Registrar:
         self._changed = asyncio.Event()
         self._v2 = v2 = Entries(etcd, layout, self._changed.set)
         self._entries = V3Entries(etcd, layout.v3, v2 if layout.v3.v2_prefix else None) if layout.v3 else v2
-        self._checks = Checks(self._changed.set)
+        self._checks = Checks(self._changed.set, {rules.address: rules.behind_nat} if rules.behind_nat else None)
         self._leaves_failed = leaves_failed
         self._containers: Mapping[str, Container] = {}
         self._undescribed: Mapping[str, Summary] = {}

@@ -59,6 +59,8 @@ class Rules:
     ipv6: str = ""
     """The host's IPv6 address beside `address`."""
     naming: Naming = Naming.REGISTRATOR
+    behind_nat: str = ""
+    """The address that the host itself has, if NAT leads from `address` to it."""
     witness: str = ""
     """Stands for this host in its claims, whatever its address and its containers are."""
 
@@ -253,6 +255,8 @@ def _places(
         place = place_of(
             container, port, containers, rules.address, internal=rules.internal, network=chosen, host_ipv6=rules.ipv6
         )
+        if place and rules.behind_nat and place.address == rules.behind_nat:
+            place = place._replace(address=rules.address)
         if place:
             places[port] = place._replace(address=labelled, ipv6="") if ADDRESS.fullmatch(labelled) else place
     return places

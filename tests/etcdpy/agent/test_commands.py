@@ -13,6 +13,8 @@ from click.testing import CliRunner
 
 from etcdpy.agent.tokens import Token
 from etcdpy.cli.agent import Servers, _http_address
+from etcdpy.cli.etcdctl import program
+from etcdpy.cli.etcdctl.command import read_options
 from etcdpy.cli.more import commands
 from etcdpy.registry.dns.address import Address
 from tests.support.etcdctl import etcdpyctl
@@ -73,24 +75,25 @@ def test_the_catalog_is_local_and_dns_is_at_the_address_unless_the_user_says_oth
     assert places(Servers(Address("::1", 54), _http_address(":80")), "10.0.0.1") == ["[::1]:54", "0.0.0.0:80"]
 
 
-def test_token_waits_for_an_agent_that_is_starting(hosts, monkeypatch):
+@pytest.mark.parametrize(("command", "words"), [("token", "etcdpy1-plain-"), ("status", "healthy")])
+def test_a_command_waits_for_an_agent_that_is_starting(hosts, monkeypatch, command, words):
     async def scenario():
         host, waiting = hosts.new("first"), threading.Event()
         host.directory.path.mkdir()
         for name in ("STARTING_SECONDS", "FOUNDING_SECONDS"):
             monkeypatch.setattr(f"etcdpy.cli.agent.{name}", 60)
         monkeypatch.setattr("etcdpy.cli.agent.time", Mock(wraps=time, sleep=lambda s: (waiting.set(), time.sleep(s))))
-        asking = asyncio.create_task(asyncio.to_thread(agent, host.directory.path, "token"))
+        asking = asyncio.create_task(asyncio.to_thread(agent, host.directory.path, command))
         assert await asyncio.to_thread(waiting.wait, 30)
         await host.start(init=True)
         asked = await asking
         assert asked.exit_code == 0, asked.stderr
-        assert not Token.parse(asked.stdout.strip()).is_for_member
+        assert words in asked.stdout
 
     hosts.run(scenario())
 
 
-def test_token_status_env_and_leave(hosts):
+def test_token_status_env_and_leave(hosts, monkeypatch):
     async def on(host, line):
         return await asyncio.to_thread(agent, host.directory.path, line)
 
@@ -117,6 +120,16 @@ def test_token_status_env_and_leave(hosts):
             assert (
                 await asyncio.to_thread(etcdpyctl, f"{line} --command-timeout 30s", environment=variables)
             ).code == 0
+
+        def target(**settings):
+            return program.target_of(read_options(program.GLOBAL_FLAGS, []), settings, in_checkout=True)
+
+        monkeypatch.chdir(hosts.path)
+        monkeypatch.setattr(program, "AGENT_DIRECTORY", plain.directory.path)
+        assert target() == target(**variables)
+        assert target(ETCDCTL_ENDPOINTS="https://127.0.0.1:1").cert is None, (
+            "another cluster never gets its certificate"
+        )
 
         assert (await on(first, "remove plain")).stdout.startswith("plain was removed")
         await plain.stop()

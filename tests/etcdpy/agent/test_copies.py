@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from etcdpy.agent import addresses, starting
+from etcdpy.agent import addresses, presence
 from etcdpy.agent.agent import leave_while_stopped
 from etcdpy.agent.errors import AgentError
 from tests.support.agents import SECONDS, refusal, soon
@@ -21,7 +21,7 @@ def test_a_copy_of_a_running_host_neither_takes_its_place_nor_removes_it(hosts, 
 
         await soon(both_report)
         roster = first.directory.roster.read_bytes()
-        monkeypatch.setattr(starting, "ORIGINAL_SECONDS", SECONDS)
+        monkeypatch.setattr(presence, "REPORT_SECONDS", SECONDS)
         for original in (first, plain):
             copy = hosts.new(original.name)
             shutil.copytree(
@@ -41,7 +41,7 @@ def test_a_copy_of_a_running_host_neither_takes_its_place_nor_removes_it(hosts, 
         await plain.stop()
         async with first.store() as store:
             await store.report("plain", {})  # as after a crash
-        monkeypatch.setattr(starting, "ORIGINAL_SECONDS", 0.5)
+        monkeypatch.setattr(presence, "REPORT_SECONDS", 0.5)
         assert (await copy.prepare(token=None)).address == copy.address
 
     hosts.run(scenario())

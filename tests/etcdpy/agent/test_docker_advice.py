@@ -19,9 +19,7 @@ BRIDGE, OWN, HOST = Address("172.17.0.1", 53), {"172.17.0.1", "10.0.0.1"}, Resol
 def test_the_advice_keeps_the_hosts_search_domains_and_the_servers_that_containers_can_reach(tmp_path, monkeypatch):
     for name, text in {
         "RESOLV_CONF": "domain old.test\nnameserver 127.0.0.53\nsearch a.test. services.internal b.test # c.test",
-        "RESOLVED": "".join(
-            f"nameserver {one}\n" for one in ["10.0.0.1", "fe80::1%a", "10.0.0.7", "10.0.0.8", "10.0.0.9"]
-        ),
+        "RESOLVED": "\nnameserver ".join(["", "10.0.0.1", "fe80::1%a", "10.0.0.7", "10.0.0.8", "10.0.0.9"]),
     }.items():
         (tmp_path / name).write_text(text)
         monkeypatch.setattr(upstreams, name, tmp_path / name)

@@ -1,3 +1,5 @@
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -9,7 +11,7 @@ from etcdpy.server.config.config import Machine, parse
 
 
 def config_of(role, inherited):
-    flags = flags_of(Directory(Path("/a")), State("a", "::1", role), {}, "cluster")
+    flags = flags_of(Directory(Path("/a")), State("a", "::1", role), {}, "cluster", "::1")
     environment = environment_of(flags, inherited)
     words = [f"--{name}={value}" for name, value in flags.items()]
     return parse(words, environment, Machine(lambda _: True, known_addresses, None, None)), environment
@@ -38,6 +40,13 @@ def test_the_member_gets_the_operators_settings_but_not_the_images_or_the_token(
 )
 def test_no_variable_changes_who_may_connect(name, value):
     assert config_of(Role.MEMBER, {name: value})[0] == config_of(Role.MEMBER, {})[0]
+
+
+def test_the_members_program_imports_nothing_that_may_be_compiled_before_it_has_chosen():
+    script = "import sys, etcdpy.agent.member_main; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", script], text=True).split()
+    packages = ("raft", "cluster", "etcdpy.server", "etcdpy.base.protocol", "etcdpy.base.golang.")
+    assert [name for name in loaded if name.startswith(packages)] == ["etcdpy.base.golang.pem"]
 
 
 def test_only_a_founder_may_create_a_cluster():

@@ -53,6 +53,18 @@ def test_each_host_has_its_role_its_health_and_the_reason():
     ]
 
 
+@pytest.mark.parametrize(("source", "target"), [("10.0.0.1", "10.0.0.2"), ("10.0.0.2", "10.0.0.1")])
+def test_a_blocked_peer_port_is_named_with_its_direction(source, target):
+    probes = {source: {source: True, target: False}, target: {source: True, target: True}}
+    members, hosts = [member(1), member(2, has_started=False, is_learner=True)], [Host("", 0, 1, "new", "10.0.0.2")]
+    _, row = status_of(Facts(hosts, members, up(1), {"new": {}}, probes)).hosts
+    assert (row.healthy, row.notes) == (False, [f"the member is cut off: open TCP port 2380 from {source} to {target}"])
+
+
+def test_voters_that_respond_but_elect_nobody_are_no_quorum():
+    assert not status_of(Facts([], [member(1), member(2)], {address: {} for address in up(2)}, {})).has_quorum
+
+
 def test_old_reports_prove_nothing_without_a_quorum():
     rows = status_of(Facts([Host("", 0, 1, "a", "")], [member(1), member(2)], {"10.0.0.1": {}}, {"a": {}})).hosts
     assert [(row.healthy, row.notes) for row in rows[::2]] == [

@@ -1,0 +1,37 @@
+"""Finds the blocked connections between members, by trying them. Each member opens its own to each other one."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from etcdpy.agent import addresses
+from etcdpy.agent.directory import State
+from etcdpy.base.names import aio
+from etcdpy.base.names.resolver import look_up
+
+CONNECT_SECONDS: Final = 1.5
+
+
+async def probe(state: State, targets: Collection[str]) -> dict[str, bool]:
+    """Whether this host reaches the peer port at each address."""
+
+    async def connects(address: str) -> bool:
+        try:
+            (await aio.connect(look_up(state.route_to(address)), addresses.PEER_PORT, CONNECT_SECONDS)).close()
+        except OSError:
+            return False
+        return True
+
+    return dict(zip(targets, await asyncio.gather(*map(connects, targets)), strict=True))
+
+
+def blocked(probes: Mapping[str, Mapping[str, bool]]) -> list[tuple[str, str]]:
+    """Sources and targets. `probes` has the results of each host. A member that its own host misses is down."""
+    listening = [address for address, reaches in probes.items() if reaches.get(address)]
+    return [(source, target) for source in probes for target in listening if probes[source].get(target) is False]
+
+
+def cure(source: str, target: str) -> str:
+    return f"open TCP port {addresses.PEER_PORT} from {source} to {target}"

@@ -1,0 +1,111 @@
+"""A host is its key, and runs in one place at a time.
+
+A cloned machine looks like a host that has moved. So no agent decides on its own address. It *claims* it, at its start
+and regularly afterwards, from another host with a member. That one changes the roster only if the host doesn't run at
+its recorded address any more. This needs no quorum, and doesn't ask which machine is the original.
+
+For example, a clone starts first, and so the host has moved. When the original starts, the host runs elsewhere, and the
+original stops before it has written anything."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from contextlib import suppress
+from time import monotonic
+from typing import Final
+
+from etcdpy.agent import calls, credentials, wire
+from etcdpy.agent.addresses import AGENT_PORT
+from etcdpy.agent.directory import Directory, State
+from etcdpy.agent.errors import REMOVED, Duplicate, Removed, Unreachable
+from etcdpy.agent.roster import Host, Roster
+from etcdpy.agent.store import REPORT_TTL, Store
+from etcdpy.agent.wire import Message
+from etcdpy.client import EtcdError
+
+REPORT_SECONDS: Final = REPORT_TTL / 2
+"""A running agent reports again within this time."""
+START_SECONDS: Final = 3.0
+"""From the claim of a starting agent until it shows that it runs."""
+DECISION_SECONDS: Final = 30.0
+POLL_SECONDS: Final = 0.2
+GIVE_JOIN: Final = "If they have moved, start this agent with --join and the present address of one. It needs no token"
+
+
+def duplicate(name: str, address: str) -> Duplicate:
+    return Duplicate(
+        f"this is a copy of the directory of {name}, whose agent is already running at {address}. On the machine that"
+        " is the clone, delete the agent's directory, and join with a token and another name"
+    )
+
+
+async def greet(directory: Directory, state: State, addresses: Iterable[str], age: float = 0.0) -> dict[str, Message]:
+    """The greetings of the other agents that respond there. `age` is the time for which this one has run. Raises
+    Removed, and Duplicate if it meets an older run of itself."""
+    request = {"call": "hello", "address": state.address, "age": age}
+    greetings = await calls.ask_all(directory, {*addresses} - {"", state.address, state.local}, request)
+    own = credentials.own_id(directory)
+    for greeting in greetings.values():
+        if greeting.get("removed"):
+            raise Removed(REMOVED)
+        if greeting.get("host") == own and greeting["address"] != state.address and greeting["age"] > age:
+            raise duplicate(state.name, greeting["address"])
+    return {address: greeting for address, greeting in greetings.items() if greeting.get("host") != own}
+
+
+def is_upgraded(greeting: Message) -> bool:
+    """An agent of 0.6.0 doesn't say who it is, and grants every claim."""
+    return "host" in greeting
+
+
+def claim_of(state: State, *, is_starting: bool = False) -> Message:
+    return {"call": "hosts", "address": state.address, "claims": True, "is_starting": is_starting}
+
+
+async def ask_first(directory: Directory, greetings: dict[str, Message], request: Message) -> Message:
+    """All callers choose the same agent, so two claims at the same time meet there. Raises AgentError."""
+    if not greetings:
+        raise Unreachable(f"no host with a member responds on port {AGENT_PORT}. {GIVE_JOIN}")
+    first = max(greetings, key=lambda address: greetings[address].get("host", ""))
+    return await wire.call(first, calls.context_of(directory), request, DECISION_SECONDS)
+
+
+async def refuse_if_running(directory: Directory, store: Store, host: Host, claimed: str, *, has_member: bool) -> None:
+    """Raises Duplicate if the host runs at another address than the `claimed` one. Only a host with a member has a
+    port. A plain one shows it by its next report, whereas the report of a crashed agent only grows old."""
+    if has_member:
+        for greeting in (await calls.ask_all(directory, [host.address], {"call": "hello"})).values():
+            if greeting.get("host") == host.id and greeting["address"] != claimed:
+                raise duplicate(host.name, host.address)
+        return
+    with suppress(EtcdError, TimeoutError):
+        async with asyncio.timeout(REPORT_SECONDS):
+            first, _ = await store.last_report(host.name)
+            while True:
+                await asyncio.sleep(POLL_SECONDS)
+                index, report = await store.last_report(host.name)
+                if index > first and report.get("address") != claimed:
+                    raise duplicate(host.name, host.address)
+
+
+class Arbiter:
+    """Decides the claims of other hosts."""
+
+    def __init__(self, directory: Directory, roster: Roster, store: Store) -> None:
+        self._directory, self._roster, self._store = directory, roster, store
+        self._starting_until: dict[str, float] = {}
+
+    async def grant(self, id: str, address: str, *, has_member: bool, is_starting: bool) -> None:
+        """Raises Duplicate."""
+        while (host := self._roster.get(id)) and host.address not in ("", address):
+            asked_at = monotonic()
+            await refuse_if_running(self._directory, self._store, host, address, has_member=has_member)
+            if self._roster.get(id) == host and asked_at > self._starting_until.get(id, 0.0):
+                break
+            await asyncio.sleep(POLL_SECONDS)
+        if host:
+            self._roster.record(id, host.name, address)
+        if is_starting:
+            recent = {one: end for one, end in self._starting_until.items() if end + DECISION_SECONDS > monotonic()}
+            self._starting_until = recent | {id: monotonic() + START_SECONDS}
