@@ -13,6 +13,8 @@ from cryptography import x509
 
 from etcdpy import __version__
 from etcdpy.agent import addresses, calls, containers, credentials, presence, starting, wire
+from etcdpy.agent.app_files import AppFiles
+from etcdpy.agent.app_issuer import UPGRADE_FIRST
 from etcdpy.agent.directory import Directory, Role, State, replace_file
 from etcdpy.agent.docker_dns import DockerDns
 from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
@@ -43,6 +45,9 @@ JOINING_SECONDS: Final = 0.2
 UPKEEP_SECONDS: Final = REPORT_TTL / 3
 CONTACT_SECONDS: Final = 30.0
 LOST_CONTACT_SECONDS: Final = 5.0
+APPS_SECONDS: Final = 15.0
+ISSUER_SECONDS: Final = 600.0
+"""The first application makes a user for each host."""
 FAREWELL_SECONDS: Final = 1.0
 MEMBER_START_SECONDS: Final = 15.0
 """For this long, a cluster that doesn't respond may only be waiting for this host's member."""
@@ -103,6 +108,7 @@ class Agent:
         self._tasks = Tasks()
         self._member_host: MemberHost | None = None
         self._registrar = containers.registrar_of(store.v2, state, dns.show if dns else None)
+        self._apps = AppFiles(directory, self._ask_issuer)
         self._routines: list[asyncio.Task[None]] = []
         self._control = wire.Server(self._obey)
         self._one_command = asyncio.Lock()
@@ -180,7 +186,7 @@ class Agent:
 
     def _start_routines(self) -> None:
         routines = (self._follow(), self._keep_up(), self._keep_reporting(), containers.register(self._registrar))
-        self._routines = [*map(self._tasks.start, routines)]
+        self._routines = [*map(self._tasks.start, (*routines, self._maintain_apps()))]
         if self._member:  # a few hosts are enough
             self._routines.append(self._tasks.start(Sweeper(self._store.v2, SERVICES).run()))
 
@@ -252,6 +258,8 @@ class Agent:
             self._is_saved = True
 
     async def _become_ready(self) -> None:
+        if self._member:  # the store may be from a backup that has no users yet
+            await self._member.reconcile_users()
         await self._report()
         self._is_ready = True
         log.info(
@@ -377,6 +385,31 @@ class Agent:
                 raise
         return await calls.ask_any(self._directory, [self._options.join], request, seconds)
 
+    # Applications
+
+    async def _maintain_apps(self) -> None:
+        problem = Problem("can't keep the files of the applications up to date")
+        while True:
+            try:
+                await self._apps.maintain()
+                problem.clear()
+            except (AgentError, OSError, PkiError) as error:
+                problem.report(error)
+            await asyncio.sleep(APPS_SECONDS)
+            if self._member and self._works:
+                await self._member.reconcile_users()
+
+    async def _ask_issuer(self, request: Message) -> Message:
+        """Only one agent gets a request, so its refusal is final."""
+        if self._member:
+            return await self._member.port.apps.respond(request, credentials.own_id(self._directory), credentials.ROOT)
+        if request["call"] == "apps":
+            return await self._ask(request)
+        greetings = await presence.greet(self._directory, self._state, self._state.others)
+        if not all(map(presence.is_upgraded, greetings.values())):
+            raise AgentError(UPGRADE_FIRST)
+        return await presence.ask_first(self._directory, greetings, request, ISSUER_SECONDS)
+
     # Commands
 
     async def _obey(self, request: Message, _: object) -> Message:
@@ -385,8 +418,14 @@ class Agent:
         async with self._one_command:
             if request["call"] == "leave":
                 return {"text": await self._leave(force=request["force"])}
+            if request["call"] == "add_app":
+                return {"notes": await self._apps.add(request)}
+            if request["call"] == "apps":
+                return await self._ask_issuer(request)
             if self._member is None:
                 raise AgentError("this host has no member. Run the command on a host that has one")
+            if request["call"] == "remove_app":
+                return {"text": await self._member.port.apps.remove(request["name"])}
             return {"text": await self._member.remove_host(request["name"], force=request["force"])}
 
     async def _leave(self, *, force: bool) -> str:

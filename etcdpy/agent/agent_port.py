@@ -6,6 +6,7 @@
 | `check`, `join` | the owner of a token | a client certificate; with a token for a member, also the authority's key |
 | `hosts`, `renew`, `leave` | a host, by its certificate | the hosts; the same certificate for longer; its own removal |
 | `probe` | a host | which members' peer ports this host reaches |
+| `add_app`, `renew_app`, `apps` | a host | a certificate for an application on that host; the applications |
 | `exchange` | a host with a member | the roster |
 """
 
@@ -24,11 +25,13 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from etcdpy.agent import calls, credentials, firewalls, presence, wire
 from etcdpy.agent.addresses import AGENT_PORT, parse_address
+from etcdpy.agent.app_issuer import AppIssuer
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import REMOVED, AgentError, Removed
 from etcdpy.agent.roster import Roster, hosts_in, member_addresses, parse_name
 from etcdpy.agent.store import Store
 from etcdpy.agent.tokens import Token, verify_token
+from etcdpy.agent.users import Users
 from etcdpy.agent.wire import Message
 from etcdpy.base.pki.certificates import KeyPair, describe
 from etcdpy.registry.dns.address import Address
@@ -49,6 +52,8 @@ class AgentPort:
         self._id = credentials.own_id(directory)
         self._started_at = monotonic()
         self._arbiter = presence.Arbiter(directory, roster, store)
+        self.users = Users(store, roster)
+        self.apps = AppIssuer(directory, state, authority, roster, store, self.users, self.exchange)
         self.older_run: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         """Gets the address of a machine that has run with this host's key for longer."""
         self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -91,13 +96,13 @@ class AgentPort:
             case "hello":
                 authority = credentials.text_of(self._authority.certificate)
                 public = {"authority": authority, "time": credentials.now().timestamp()}
-                return public | (self._greet(request, caller) if caller else {})
+                return public | (self._greet(request, caller) if caller and _is_host(caller) else {})
             case "check":
                 await self._validate(request)
                 return {"has_member": any(one.name == request["name"] for one in await self._store.members())}
             case "join":
                 return await self._join(request)
-        if caller is None:
+        if caller is None or not _is_host(caller):
             raise AgentError("this call needs the certificate of a host")
         return await self._respond_to_host(request, caller)
 
@@ -116,8 +121,7 @@ class AgentPort:
     async def _respond_to_host(self, request: Message, caller: x509.Certificate) -> Message:
         key, common_name = caller.public_key(), describe(caller).common_name
         id = credentials.host_id(key)
-        if caller.serial_number not in credentials.serial_numbers(id) or not isinstance(key, ec.EllipticCurvePublicKey):
-            raise AgentError("this call needs the certificate of a host")  # such as one from `etcdpyctl pki issue`
+        assert isinstance(key, ec.EllipticCurvePublicKey)
         if self._roster.is_removed(id):
             raise Removed(REMOVED)
         if not self._roster.name_of(id) and common_name != credentials.ROOT:
@@ -127,6 +131,8 @@ class AgentPort:
             case "hosts", has_member:
                 await self._record_address(id, request, has_member=has_member)
                 return {"hosts": self._roster.present, **self._members()}
+            case "add_app" | "renew_app" | "apps", _:
+                return await self.apps.respond(request, id, common_name)
             case "probe", _:
                 known = {host.address for host in self._roster.present if host.address} & {*request["addresses"]}
                 return {"reaches": await firewalls.probe(self._state, sorted(known)[:MOST_PROBES])}
@@ -186,6 +192,7 @@ class AgentPort:
                 self._state.is_address_provisional = False
                 self._directory.save(self._state)
             await self.exchange(up)
+        await self.users.reconcile_after_join()
         log.info("%s at %s has joined, %s a member", name, address, "with" if token.is_for_member else "without")
         common_name = credentials.client_name(name, has_member=token.is_for_member)
         response = {
@@ -196,3 +203,13 @@ class AgentPort:
         if token.is_for_member:
             response |= {"authority_key": credentials.text_of_key(self._authority.key), "hosts": self._roster.hosts}
         return response
+
+
+def _is_host(certificate: x509.Certificate) -> bool:
+    """Not an application's certificate, and none from `etcdpyctl pki issue`."""
+    key, name = certificate.public_key(), describe(certificate).common_name
+    return (
+        (name == credentials.ROOT or name.startswith(credentials.PLAIN_PREFIX))
+        and isinstance(key, ec.EllipticCurvePublicKey)
+        and certificate.serial_number in credentials.serial_numbers(credentials.host_id(key))
+    )

@@ -92,6 +92,7 @@ class Directory:
         self.control = path / "control.sock"
         self.starter = path / "started-by"
         self.asked = path / "asked-by-container"
+        self.apps = path / "apps"
         self.data = path / "data"
         self.removed_data = path / "data.removed"
         self.pki = path / "pki"
@@ -147,7 +148,7 @@ class Directory:
 
     def refuse_foreign_files(self) -> None:
         """Before the first `save`, because `leave` would delete them. `save` closes only an empty directory."""
-        for path in (self.pki, self.data, self.removed_data, self.roster):
+        for path in (self.pki, self.data, self.removed_data, self.roster, *self.apps.glob("*/client-key.pem")):
             if os.path.lexists(path):
                 raise AgentError(f"{path} exists, but no {self.state.name}. Choose another --dir, or empty this one")
         if self.path.stat().st_mode & stat.S_IWOTH and not self._is_empty():
@@ -179,7 +180,17 @@ class Directory:
 
     def drop_credentials(self) -> None:
         self.drop_member()
+        self._drop_apps()
         _delete(self.pki)
+
+    def _drop_apps(self) -> None:
+        """Only the agent's own files: a directory of 0.6.0 may have a folder of the user with this name."""
+        for key in [*self.apps.glob("*/client-key.pem")]:
+            for name in ("ca.pem", "client.pem", key.name):
+                _delete(key.with_name(name))
+        for folder in (*self.apps.glob("*"), self.apps):
+            with suppress(OSError):
+                folder.rmdir()
 
     def clear(self) -> None:
         """Deletes all that the agent has written, except `starter`. A rename gives up the role, because the disk may be
@@ -187,17 +198,19 @@ class Directory:
         with suppress(FileNotFoundError):
             self.state.rename(self._former_state)
         _sync_folder(self.path)
+        self._drop_apps()
         for path in (self.pki, self.data, self.removed_data, self.roster, self.asked, self._former_state):
             _delete(path)
 
 
-def replace_file(path: Path, content: bytes) -> None:
-    """Only the owner can read it. It survives a power cut when this returns."""
+def replace_file(path: Path, content: bytes, mode: int = FILE_MODE) -> None:
+    """By default, only the owner can read it. It survives a power cut when this returns."""
     path.parent.mkdir(DIRECTORY_MODE, exist_ok=True)
     staged = path.with_name(f".{path.name}.new")
     staged.unlink(missing_ok=True)  # it may be a link, or have another owner
     try:
         with open(os.open(staged, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE), "wb") as file:
+            os.fchmod(file.fileno(), mode)  # whatever the umask is
             file.write(content)
             file.flush()
             sync(file.fileno())

@@ -11,6 +11,7 @@ from typing import Final
 
 from etcdpy.agent import credentials, firewalls, presence
 from etcdpy.agent.agent_port import AgentPort
+from etcdpy.agent.apps import grants_in
 from etcdpy.agent.directory import Directory, Role, State
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.problems import Problem
@@ -57,6 +58,7 @@ class MemberHost:
         self._former_address = known.address if known else ""
         if not self._former_address:
             self._record_address()
+        self._updating_users = Problem("can't update the users of hosts and applications")
         self.local = Store(directory, [state.local])
         """Asks only this host's member."""
         self.port = AgentPort(directory, state, self._authority, self._roster, store)
@@ -97,6 +99,15 @@ class MemberHost:
             self._record_address()
             if self._former_address not in ("", self._state.address):
                 await presence.greet(self._directory, self._state, [self._former_address], self.port.age)
+
+    async def reconcile_users(self) -> None:
+        """A cluster that never had an application is not even asked."""
+        try:
+            if grants_in(self._roster.hosts):
+                await self.port.users.reconcile()
+            self._updating_users.clear()
+        except EtcdError as error:
+            self._updating_users.report(error)
 
     def peers_in(self, members: Sequence[Member]) -> dict[str, str]:
         """For `State.peers`."""
@@ -214,6 +225,7 @@ class MemberHost:
         await self.port.exchange()
         for learner in (member for member in theirs if member.is_learner):
             await self._store.remove(learner)
+        await self.reconcile_users()
         log.info("%s was removed", name)
         return f"{name} was removed, and its certificate is revoked."
 

@@ -63,12 +63,14 @@ def claim_of(state: State, *, is_starting: bool = False) -> Message:
     return {"call": "hosts", "address": state.address, "claims": True, "is_starting": is_starting}
 
 
-async def ask_first(directory: Directory, greetings: dict[str, Message], request: Message) -> Message:
+async def ask_first(
+    directory: Directory, greetings: dict[str, Message], request: Message, seconds: float = DECISION_SECONDS
+) -> Message:
     """All callers choose the same agent, so two claims at the same time meet there. Raises AgentError."""
     if not greetings:
         raise Unreachable(f"no host with a member responds on port {AGENT_PORT}. {GIVE_JOIN}")
     first = max(greetings, key=lambda address: greetings[address].get("host", ""))
-    return await wire.call(first, calls.context_of(directory), request, DECISION_SECONDS)
+    return await wire.call(first, calls.context_of(directory), request, seconds)
 
 
 async def refuse_if_running(directory: Directory, store: Store, host: Host, claimed: str, *, has_member: bool) -> None:

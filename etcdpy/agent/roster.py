@@ -31,6 +31,8 @@ SAVE_AGES_SECONDS: Final = 3600.0
 MAX_HOSTS: Final = 10_000
 """With the removed ones. Each exchange sends all of them, and the members read the CRL again after each removal."""
 JUST_REMOVED: Final = 1.0
+APP_ROW: Final = "app:"
+"""No host's name has a colon. Such a row is an application's grant (`apps.py`), and ends with the host that has it."""
 
 _NAME: Final = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_.-]{{0,{LONGEST_NAME - 1}}}")
 
@@ -47,7 +49,12 @@ class Host(NamedTuple):
 
     @property
     def is_present(self) -> bool:
-        return not self.removed_for
+        return not self.removed_for and not self.owner
+
+    @property
+    def owner(self) -> str:
+        """The id of an application's host. Empty in the row of a host."""
+        return self.address.partition(" ")[0] if self.name.startswith(APP_ROW) else ""
 
 
 def parse_name(text: str) -> str:
@@ -146,6 +153,9 @@ class Roster:
         merged = dict(self._hosts)
         for host in hosts:
             merged[host.id] = max(host, merged.get(host.id, host))
+        for id, row in merged.items():
+            if not row.removed_for and row.owner in merged and merged[row.owner].removed_for:
+                merged[id] = row._replace(removed_for=JUST_REMOVED)
         merged = {id: host for id, host in merged.items() if host.removed_for <= REMEMBERED_SECONDS}
         removed = _removed(merged.values())
         if _without_ages(merged) != _without_ages(self._hosts):

@@ -289,6 +289,9 @@ async def _join(directory: Directory, state: State, options: Options, token: Tok
     if problem:
         log.warning("%s, so it joins again", problem)
     if not state.role.is_in_cluster:
+        if state.role is Role.REMOVED:  # also the keys of its applications are revoked
+            directory.save(state)
+            directory.drop_credentials()
         directory.save(replace(state, role=Role.NEW))
     elif state.role.has_member:
         directory.save(replace(state, role=Role.PLAIN))

@@ -12,7 +12,7 @@ import resource
 import shlex
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from ipaddress import ip_address
@@ -24,6 +24,8 @@ import click
 from etcdpy.agent import docker_advice, wire
 from etcdpy.agent.addresses import AGENT_PORT, Port, client_url, parse_address
 from etcdpy.agent.agent import Restart, leave_while_stopped, run_agent
+from etcdpy.agent.app_files import files_of
+from etcdpy.agent.apps import parse_app_name, parse_prefix
 from etcdpy.agent.directory import Directory, Role, State
 from etcdpy.agent.docker_dns import DockerDns
 from etcdpy.agent.errors import AgentError, Unreachable
@@ -35,7 +37,7 @@ from etcdpy.agent.tokens import PREFIX, Token, make_token
 from etcdpy.base import extras
 from etcdpy.base.golang.duration import parse_duration
 from etcdpy.base.pki.certificates import PkiError
-from etcdpy.base.pki.files import read_pair
+from etcdpy.base.pki.files import PairFiles, read_pair
 from etcdpy.cli.catalog import serve_catalog
 from etcdpy.cli.dns import Settings, serve_dns
 from etcdpy.cli.etcdctl.program import AGENT_DIRECTORY
@@ -308,9 +310,12 @@ def _table(status: Status) -> str:
     for row in status.hosts:
         role, health = f"{row.role}, leader" if row.leader else row.role, "healthy" if row.healthy else "failed"
         rows.append((row.name, row.address, role, health, row.version, "; ".join(row.notes)))
+    return f"{_columns(rows)}\n\n{status.summary}"
+
+
+def _columns(rows: Sequence[Sequence[str]]) -> str:
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    lines = ("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
-    return "\n".join([*lines, "", status.summary])
+    return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
 
 
 @agent.command()
@@ -321,14 +326,13 @@ def env(directory: Directory) -> None:
     Use it as: eval "$(etcdpyctl agent env)"
     """
     with _failures():
-        variables = {"ENDPOINTS": ",".join(map(client_url, _wait_until_joined(directory).endpoints))}
-    files = {
-        "CACERT": directory.authority.certificate,
-        "CERT": directory.client.certificate,
-        "KEY": directory.client.key,
-    }
-    variables |= {name: str(path) for name, path in files.items()}
-    click.echo("\n".join(f"export ETCDCTL_{name}={shlex.quote(value)}" for name, value in variables.items()))
+        click.echo(_variables(_wait_until_joined(directory), directory.authority.certificate, directory.client))
+
+
+def _variables(state: State, authority: Path, own: PairFiles) -> str:
+    endpoints = ",".join(map(client_url, state.endpoints))
+    variables = {"ENDPOINTS": endpoints, "CACERT": authority, "CERT": own.certificate, "KEY": own.key}
+    return "\n".join(f"export ETCDCTL_{name}={shlex.quote(str(value))}" for name, value in variables.items())
 
 
 @agent.command()
@@ -359,3 +363,45 @@ def remove(directory: Directory, name: str, force: bool) -> None:
     with _failures():
         request = {"call": "remove", "name": name, "force": force}
         click.echo(asyncio.run(wire.call_local(directory.control, request))["text"])
+
+
+app = click.Group("app")
+agent.add_command(app)
+
+
+@app.command("add")
+@_directory
+@click.argument("name", callback=_parsed(parse_app_name))
+@click.option("--prefix", required=True, callback=_parsed(parse_prefix), help="Its keys in both APIs, such as /shop/.")
+@click.option("--read-only", is_flag=True, help="It may only read and watch them.")
+def add_app(directory: Directory, name: str, prefix: str, read_only: bool) -> None:
+    """Give an application on this host a certificate for one prefix, and print its variables.
+
+    The files are in apps/NAME in the agent's directory, and the agent renews them. The first application enables users.
+    """
+    with _failures():
+        state = _wait_until_joined(directory)
+        request = {"call": "add_app", "name": name, "prefix": prefix, "is_read_only": read_only}
+        for note in asyncio.run(wire.call_local(directory.control, request))["notes"]:
+            click.echo(note, err=True)
+    if not prefix.endswith("/"):
+        click.echo(f"{prefix} doesn't end with /, so it also includes keys such as {prefix}2.", err=True)
+    click.echo(_variables(state, *files_of(directory, name)))
+
+
+@app.command("list")
+@_directory
+def list_apps(directory: Directory) -> None:
+    """Show the applications of all hosts, with their prefixes."""
+    with _failures():
+        rows = asyncio.run(wire.call_local(directory.control, {"call": "apps"}))["apps"]
+    click.echo(_columns([("NAME", "PREFIX", "ACCESS", "HOST"), *rows]))
+
+
+@app.command("remove")
+@_directory
+@click.argument("name", callback=_parsed(parse_app_name))
+def remove_app(directory: Directory, name: str) -> None:
+    """Revoke the certificates of an application on all hosts. Its keys stay. Run it on a host with a member."""
+    with _failures():
+        click.echo(asyncio.run(wire.call_local(directory.control, {"call": "remove_app", "name": name}))["text"])

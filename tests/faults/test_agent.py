@@ -33,19 +33,20 @@ pytestmark = [pytest.mark.skipif(not psutil.LINUX, reason="the agent needs Linux
 
 
 class Agent:
-    def __init__(self, path, name, host=None):
+    def __init__(self, path, name, host=None, docker=""):
         """On a loopback address, or with its defaults on a simulated host."""
-        self.directory, self.log, self._host = Directory(path / name), path / f"{name}.log", host
+        self.directory, self.log, self.host = Directory(path / name), path / f"{name}.log", host
         self.address = new_address()
         self._flags = (
             [] if host else ["--name", name, "--address", self.address, "--dns-listen", f"{self.address}:{DNS_PORT}"]
         )
-        self._environment = os.environ | {"DOCKER_HOST": f"unix://{path}/docker.sock"}
+        self._environment = os.environ | {"DOCKER_HOST": docker or f"unix://{path}/docker.sock"}
+        self.program = [ETCDPYCTL]
         self.process = None
 
     def _command(self, *words):
-        command = [ETCDPYCTL, "agent", *words, "--dir", str(self.directory.path)]
-        return self._host.command(*command) if self._host else command
+        command = [*self.program, "agent", *words, "--dir", str(self.directory.path)]
+        return self.host.command(*command) if self.host else command
 
     def launch(self, *flags, token=""):
         self._flags += flags
@@ -82,6 +83,11 @@ class Agent:
     @property
     def member(self):
         return next(iter(psutil.Process(self.process.pid).children()), None)
+
+    def stop(self):
+        """On a simulated host, where the agent is the child of `nsenter`."""
+        psutil.Process(self.process.pid).children()[0].terminate()
+        assert self.process.wait(SECONDS) == 0
 
     def end(self, number=signal.SIGKILL):
         if self.process is None or self.process.poll() is not None:

@@ -43,6 +43,7 @@ QUICK_AGENT = {
     "agent.JOINING_SECONDS": 0.1,
     "agent.UPKEEP_SECONDS": 0.5,
     "agent.LOST_CONTACT_SECONDS": 2.0,
+    "agent.APPS_SECONDS": 2.0,
     "agent.FAREWELL_SECONDS": 0.2,
     "presence.START_SECONDS": 1.0,
     "supervisor.FIRST_BACKOFF_SECONDS": 0.05,

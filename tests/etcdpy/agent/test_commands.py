@@ -50,6 +50,8 @@ def agent(directory, line):
         ("run --init --catalog-listen 8500", "--catalog-listen '8500': expected"),
         *((f"token --ttl {ttl}", f"--ttl '{ttl}': expected") for ttl in ("24", "0s", "-1h", "9999999h")),
         *((command, "belongs to no cluster") for command in ("token", "status", "env")),
+        *((f"app add {name} --prefix /a/", f"name '{name}': expected") for name in ("../a", "a:b", "a" * 41)),
+        *((f"app add a --prefix {one}", f"--prefix '{one}': ") for one in ("a", "/", "/a/*", "/a/../", "/_agent/a")),
         ("remove a", "no agent is running"),
     ],
 )

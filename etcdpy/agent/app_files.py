@@ -1,0 +1,81 @@
+"""The keys and certificates of the applications on this host.
+
+A container mounts `apps/NAME`, and may run as any user. So that folder and its files are open to all, and `apps` above
+it keeps the host's other users out. The folder itself is never replaced, because a mount would keep the old one."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Final
+
+from etcdpy.agent import credentials
+from etcdpy.agent.apps import parse_app_name
+from etcdpy.agent.directory import Directory, replace_file
+from etcdpy.agent.errors import AgentError, Unreachable
+from etcdpy.agent.problems import Problem
+from etcdpy.agent.wire import Message
+from etcdpy.base.pki.certificates import PkiError
+from etcdpy.base.pki.files import DIRECTORY_MODE, PairFiles, read_certificate
+
+log = logging.getLogger(__name__)
+
+OPEN_FOLDER: Final = 0o755
+OPEN_FILE: Final = 0o644
+
+
+def files_of(directory: Directory, name: str) -> tuple[Path, PairFiles]:
+    """The authority's certificate, and the application's own files."""
+    return directory.apps / name / "ca.pem", PairFiles.of(directory.apps / name / "client.pem")
+
+
+class AppFiles:
+    def __init__(self, directory: Directory, ask: Callable[[Message], Awaitable[Message]]) -> None:
+        """`ask` calls a host with a member."""
+        self._directory, self._ask = directory, ask
+        self._renewing = Problem("can't renew the certificate of an application")
+
+    async def add(self, request: Message) -> list[str]:
+        """Returns notes for the user. The key is saved first, so that a repeated command finds its own grant."""
+        authority, files = files_of(self._directory, parse_app_name(request["name"]))
+        await self._delete_removed()
+        key = credentials.read_key(files.key) or credentials.new_key()
+        self._directory.apps.mkdir(DIRECTORY_MODE, exist_ok=True)
+        self._directory.apps.chmod(DIRECTORY_MODE)  # Docker may have made it, for a mount
+        replace_file(files.key, credentials.text_of_key(key).encode(), OPEN_FILE)
+        files.key.parent.chmod(OPEN_FOLDER)
+        granted = await self._ask(request | {"key": credentials.signing_request(key)})
+        replace_file(authority, self._directory.authority.certificate.read_bytes(), OPEN_FILE)
+        replace_file(files.certificate, granted["certificate"].encode(), OPEN_FILE)
+        return [*granted["notes"]]
+
+    async def maintain(self) -> None:
+        """Raises AgentError and OSError."""
+        await self._delete_removed()
+        for name in self._names():
+            try:
+                await self._renew(name)
+            except Unreachable:
+                raise
+            except (AgentError, PkiError) as error:
+                self._renewing.report(f"{name}: {error}")
+
+    async def _renew(self, name: str) -> None:
+        path = files_of(self._directory, name)[1].certificate
+        if path.exists() and credentials.is_due(present := read_certificate(path)):
+            renewed = await self._ask({"call": "renew_app", "certificate": credentials.text_of(present)})
+            replace_file(path, renewed["certificate"].encode(), OPEN_FILE)
+            log.info("the certificate of %s was renewed", name)
+
+    def _names(self) -> list[str]:
+        return sorted(path.parent.name for path in self._directory.apps.glob("*/client-key.pem"))
+
+    async def _delete_removed(self) -> None:
+        removed = (await self._ask({"call": "apps"}))["removed_ids"] if self._names() else ()
+        for name in self._names() if removed else ():
+            authority, files = files_of(self._directory, name)
+            if (key := credentials.read_key(files.key)) and credentials.host_id(key.public_key()) in removed:
+                for path in (authority, *files):
+                    path.unlink(missing_ok=True)
+                log.info("the application %s was removed, so its files are deleted", name)

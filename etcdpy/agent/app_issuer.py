@@ -1,0 +1,135 @@
+"""What a host with a member does for applications: it grants, renews, lists and removes them.
+
+A certificate is issued only after its user exists and both APIs check it. Before that, it would have all rights."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Final
+
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from etcdpy.agent import credentials
+from etcdpy.agent.apps import Grant, Rights, grants_in, is_user_of, parse_app_name, parse_prefix
+from etcdpy.agent.directory import Directory, State
+from etcdpy.agent.errors import AgentError
+from etcdpy.agent.roster import Roster
+from etcdpy.agent.store import Store
+from etcdpy.agent.supervisor import are_all_upgraded
+from etcdpy.agent.users import GUEST, HOSTS, Accounts, Users
+from etcdpy.agent.wire import Message
+from etcdpy.base.pki.certificates import KeyPair
+from etcdpy.client import EtcdError
+
+log = logging.getLogger(__name__)
+
+MOST_OF_HOST: Final = 200
+"""So that one host can't fill the roster."""
+UPGRADE_FIRST: Final = "applications need version 0.7.0 on all hosts with a member. Upgrade and start their agents"
+FIRST_APP: Final = (
+    "The cluster now has users, in both APIs:",
+    "- Hosts with a member are the user root. Plain hosts keep all keys, but can no longer change members or users,",
+    "  compact, or make backups.",
+    "- A certificate from `pki issue` needs a user with its name.",
+    "- v3's JSON gateway takes no certificate as a login, so its clients need a user with a password.",
+)
+
+
+@dataclass
+class AppIssuer:
+    directory: Directory
+    state: State
+    authority: KeyPair
+    roster: Roster
+    store: Store
+    users: Users
+    exchange: Callable[[], Awaitable[object]]
+
+    @property
+    def _grants(self) -> list[Grant]:
+        return [grant for grant in grants_in(self.roster.hosts) if not grant.is_removed]
+
+    async def respond(self, request: Message, host: str, user: str) -> Message:
+        """`host` is the id of the caller, and `user` its common name."""
+        if request["call"] == "add_app":
+            return await self._add(request, host, user)
+        if request["call"] == "renew_app":
+            return self._renew(x509.load_pem_x509_certificate(request["certificate"].encode()), host)
+        rows = [(one.name, one.rights.prefix, one.rights.access, self.roster.name_of(one.host)) for one in self._grants]
+        removed = [one.id for one in grants_in(self.roster.hosts) if one.is_removed and one.host == host]
+        return {"apps": sorted(rows), "removed_ids": removed}
+
+    async def _add(self, request: Message, host: str, user: str) -> Message:
+        """A repeated call has the same result."""
+        key = credentials.key_in_request(request["key"])
+        rights = Rights(parse_prefix(request["prefix"]), bool(request["is_read_only"]))
+        grant = Grant(credentials.host_id(key), parse_app_name(request["name"]), host, rights)
+        if not await are_all_upgraded(self.directory, self.state, await self.store.members()):
+            raise AgentError(UPGRADE_FIRST)
+        before = await self.users.read()
+        if user != credentials.ROOT and not await self.users.has_all_keys(user, before):
+            raise AgentError(
+                f"the cluster has users, and {user} lacks the role {HOSTS}, so it can't pass on any keys. Add the"
+                " application on a host with a member first, and give this user that role in both APIs"
+            )
+        await self.exchange()
+        self._refuse_conflict(grant)
+        self.roster.merge([grant.row])
+        await self.exchange()
+        await self.users.reconcile()
+        log.info("%s on %s has got %s, %s", grant.name, self.roster.name_of(host), rights.prefix, rights.access)
+        certificate = credentials.certify(self.authority, grant.user, key)
+        return {"certificate": credentials.text_of(certificate), "notes": self._notes(before)}
+
+    def _refuse_conflict(self, grant: Grant) -> None:
+        grants = self._grants
+        for other in grants:
+            if other.name == grant.name and other.rights != grant.rights:
+                raise AgentError(
+                    f"{grant.name} already has {other.rights.prefix}, {other.rights.access}. Give the same flags or"
+                    f" another name, or first run `etcdpyctl agent app remove {grant.name}` on a host with a member"
+                )
+        if grant in grants:
+            return
+        if any(row.id == grant.id for row in self.roster.hosts):
+            raise AgentError(f"this key has had another use. Delete apps/{grant.name} in the agent's directory")
+        if sum(other.host == grant.host for other in grants) >= MOST_OF_HOST:
+            raise AgentError(f"this host has {MOST_OF_HOST} applications, which is its limit. Remove some")
+        self.roster.refuse_if_full(grant.id)
+
+    def _notes(self, before: Accounts) -> list[str]:
+        """What the first application has changed, and what it has not."""
+        if before.is_v2_enabled and before.is_v3_enabled and HOSTS in before.v2_roles:
+            return []
+        hosts = (credentials.PLAIN_PREFIX + host.name for host in self.roster.present)
+        own = [name for name in hosts if name in before.names and HOSTS not in before.v2_users.get(name, ())]
+        notes = [*FIRST_APP, *(f"- Your user {name} keeps its roles. Its agent needs all keys of v2." for name in own)]
+        return [*notes, f"- v2's role {GUEST} keeps its keys."] if before.has_open_guest else notes
+
+    def _renew(self, present: x509.Certificate, host: str) -> Message:
+        """The name comes from the grant, so the old certificate need not be trusted."""
+        key = present.public_key()
+        grant = next((one for one in self._grants if (one.id, one.host) == (credentials.host_id(key), host)), None)
+        if grant is None or not isinstance(key, ec.EllipticCurvePublicKey):
+            raise AgentError("the cluster doesn't know this application on this host. Add it again")
+        return {"certificate": credentials.text_of(credentials.certify(self.authority, grant.user, key, present))}
+
+    async def remove(self, name: str) -> str:
+        """The CRL refuses new connections, and open ones lose their user. That also goes if the roster has lost it."""
+        await self.exchange()
+        known = [grant for grant in grants_in(self.roster.hosts) if grant.name == name]
+        for grant in known:
+            self.roster.remove(grant.id)
+        await self.exchange()
+        try:
+            users = [user for user in (await self.users.read()).names if is_user_of(name, user)]
+            if not known and not users:
+                raise AgentError(f"the cluster has no application named {name!r}. See `etcdpyctl agent app list`")
+            await self.users.reconcile(users)
+        except EtcdError as error:
+            raise AgentError(f"open connections of {name} keep their rights until the cluster works: {error}") from None
+        log.info("the application %s was removed", name)
+        return f"{name} was removed, and its certificates are revoked."

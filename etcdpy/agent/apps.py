@@ -1,0 +1,83 @@
+"""An application's right to a prefix.
+
+Each host on which it was added has its own key for it, and so its own *grant*. The name of the grant's user contains
+the id of that key. So a later application with the same name brings no earlier certificate back to life.
+
+Grants are rows of the roster, like hosts. So no write to the store and no restore can create one or undo its removal,
+and the CRL has the removed ones."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from etcdpy.agent.roster import APP_ROW, Host
+
+LONGEST_NAME: Final = 40
+LONGEST_PREFIX: Final = 255
+ID_DIGITS: Final = 16
+AGENTS_KEYS: Final = "/_agent/"
+
+_NAME: Final = re.compile(rf"[a-z0-9][a-z0-9_.-]{{0,{LONGEST_NAME - 1}}}")
+
+
+class Rights(NamedTuple):
+    prefix: str
+    is_read_only: bool
+
+    @property
+    def access(self) -> str:
+        return "read-only" if self.is_read_only else "read-write"
+
+
+class Grant(NamedTuple):
+    id: str
+    name: str
+    host: str
+    """The id of the host that has the key."""
+    rights: Rights
+    is_removed: bool = False
+
+    @property
+    def user(self) -> str:
+        """Also the name of its role, and the common name of its certificate."""
+        return f"app-{self.name}-{self.id[:ID_DIGITS]}"
+
+    @property
+    def row(self) -> Host:
+        return Host(self.id, 0, 1, APP_ROW + self.name, f"{self.host} {self.rights.access} {self.rights.prefix}")
+
+
+def grants_in(rows: Iterable[Host]) -> list[Grant]:
+    grants = []
+    for row in (row for row in rows if row.owner):
+        host, access, prefix = row.address.split(" ", 2)
+        rights = Rights(prefix, is_read_only=access != "read-write")
+        grants.append(Grant(row.id, row.name.removeprefix(APP_ROW), host, rights, bool(row.removed_for)))
+    return grants
+
+
+def is_user_of(app: str, user: str) -> bool:
+    return re.fullmatch(rf"app-{re.escape(app)}-[0-9a-f]{{{ID_DIGITS}}}", user) is not None
+
+
+def parse_app_name(text: str) -> str:
+    """Raises ValueError."""
+    if not _NAME.fullmatch(text):
+        raise ValueError(
+            f"{text[:100]!r}: expected at most {LONGEST_NAME} lower-case letters, digits, dots, dashes or underscores"
+        )
+    return text
+
+
+def parse_prefix(text: str) -> str:
+    """It must mean the same keys in both APIs. Raises ValueError."""
+    is_path = text.startswith("/") and not re.search(r"//|/\.\.?(/|$)|\*", text)
+    if not (is_path and text.isprintable() and len(text.encode()) <= LONGEST_PREFIX):
+        raise ValueError(
+            f"{text[:100]!r}: expected a path such as /shop/, without *, of at most {LONGEST_PREFIX} bytes"
+        )
+    if AGENTS_KEYS.startswith(text) or text.startswith(AGENTS_KEYS):
+        raise ValueError(f"{text!r}: it includes keys of the agents, below {AGENTS_KEYS}. Choose one such as /shop/")
+    return text
