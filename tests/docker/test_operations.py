@@ -36,6 +36,16 @@ TERMINAL: Final = "set -a; [ ! -e /etc/etcdpy/etcdpy.env ] || . /etc/etcdpy/etcd
 COUNT: Final = 'number=0; until [ -e "$1" ]; do "$0" set /count $number >&2; number=$((number + 1)); done'
 
 
+def example_of(chapter: int, part: str) -> str:
+    """The only one with this text. After the first chapter, those for the agent belong to test_agent_operations.py."""
+    (found,) = (one for one in examples_of(chapter) if part in one)
+    return found
+
+
+def examples_of(chapter: int) -> list[str]:
+    return [one for one in examples(PAGE, "sh", chapter=CHAPTERS[chapter - 1]) if chapter == 1 or "agent" not in one]
+
+
 class Machines:
     """Containers with the addresses of the guide. They have the wheel, the examples, and Python packages for pip."""
 
@@ -57,7 +67,7 @@ class Machines:
 
     def follow(self, name: str, chapter: int, part: str, token: str = "") -> str:
         """Executes the only example in this chapter that contains `part`, in a terminal that knows the cluster."""
-        example = Page(PAGE, CHAPTERS[chapter - 1]).example(part)
+        example = example_of(chapter, part)
         self.executed.add(example)
         return self.execute(name, f"{TERMINAL}\n{example.replace('PASTE_IT', token)}")
 
@@ -116,7 +126,6 @@ def follow_the_way_with_the_agent(machines: Machines) -> None:
     shown = machines.follow("infra2", 1, "agent status")
     assert "Two voters survive no failure" in shown
     assert shown.endswith("hello")
-    machines.follow("infra2", 1, "s/^export //")
     assert "TOTAL KEYS" in machines.follow("infra2", 2, "snapshot status")
     machines.execute("infra1", "systemctl restart etcdpy-agent")
     assert machines.execute("infra2", f"{TERMINAL}; etcdpyctl get --quorum /greeting") == "hello"
@@ -195,7 +204,7 @@ def test_from_three_empty_machines_to_a_recovered_cluster(machines: Machines, tm
     # 6. A cluster from a backup
     machines.lose("infra1")
     machines.install("infra1")
-    restore = Page(PAGE, CHAPTERS[5]).example("snapshot restore")
+    restore = example_of(6, "snapshot restore")
     for name in NAMES:
         machines.host.docker("cp", str(backup), f"{name}:/var/backups/etcdpy.db")
         machines.execute(name, "sed -i /INITIAL_CLUSTER_STATE/d /etc/etcdpy/etcdpy.env")
@@ -207,4 +216,4 @@ def test_from_three_empty_machines_to_a_recovered_cluster(machines: Machines, tm
     machines.wait_until_healthy(3)
     assert machines.execute("infra1", f"{TERMINAL}; etcdpyctl ls /") == "/greeting"
 
-    assert {example for chapter in CHAPTERS for example in examples(PAGE, "sh", chapter=chapter)} == machines.executed
+    assert {example for chapter in range(1, len(CHAPTERS) + 1) for example in examples_of(chapter)} == machines.executed

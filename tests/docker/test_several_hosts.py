@@ -93,7 +93,8 @@ def all_hosts(network: Network, resolver: NameServer) -> Iterator[list[Daemon]]:
         for host in hosts:
             host.host.execute("sh", "-ec", OWN_RESOLVER, resolver.address)
             settings = host.directory / "daemon.json"
-            settings.write_text(Page("README.md", CHAPTER).example("dns-search").replace("10.0.0.1", host.address))
+            text = Page("README.md", CHAPTER).example("dns-search").replace("10.0.0.53", resolver.address)
+            settings.write_text(text)
             host.flags.append(f"--config-file={settings}")
             running.enter_context(host)
         yield hosts
@@ -137,7 +138,7 @@ def prints(host: Daemon, script: str, text: str) -> None:
 
 
 def finds_other_names(host: Daemon) -> None:
-    prints(host, f"docker run --rm busybox nslookup -type=a {OTHER_NAME}.", OTHER_ADDRESS)
+    prints(host, f"docker run --rm busybox nslookup -type=a {OTHER_NAME}. {host.address}", OTHER_ADDRESS)
 
 
 def test_with_the_compose_file_a_container_reaches_another_host(
@@ -145,6 +146,7 @@ def test_with_the_compose_file_a_container_reaches_another_host(
 ) -> None:
     page = page_for(hosts)
     use_installed_compose(page)
+    page.text = page.text.replace("docker run --rm", f"docker run --rm --dns={hosts[1].address}")  # its own step 3
     (tmp_path / ".venv").symlink_to(sys.prefix)
     subprocess.run(["sh", "-ec", page.example("pki init")], cwd=tmp_path, check=True)
     host.docker("save", f"--output={tmp_path}/images.tar", "etcdpy", "registrator")
@@ -233,8 +235,7 @@ def test_with_one_agent_on_each_host_names_work_and_outlive_the_first_host(
 
     # A container has no certificate.
     assert beta.docker("run", "--rm", *python, USE_STORE, beta.address).split() == ["refused"] * 4
-    keys = 'eval "$(etcdpyctl agent env)"; etcdpyctl ls /'
-    assert beta.docker("exec", "agent", "sh", "-ec", keys).split() == ["/services"]
+    assert beta.docker("exec", "agent", "etcdpyctl", "ls", "/").split() == ["/services"]
 
     # The first host is switched off. A fourth one joins without a member, and without the image.
     alpha.host.cut_power()

@@ -1,0 +1,114 @@
+"""The agent's steps in docs/operations.md, executed as written: with Docker, and with systemd."""
+
+import json
+import re
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+
+import pytest
+
+from tests.docker.test_operations import CHAPTERS, NAMES, PAGE
+from tests.docker.test_operations import machines as machines
+from tests.docker.test_several_hosts import CHAPTER, OWN_RESOLVER, run
+from tests.docker.test_systemd import GROUPS
+from tests.support.cluster import eventually
+from tests.support.docker import Daemon, why_impossible
+from tests.support.page import Page
+
+pytestmark = [
+    pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible())),
+    pytest.mark.long,
+    pytest.mark.timeout(900),
+]
+
+
+def step(chapter, part):
+    return Page(PAGE, CHAPTERS[chapter - 1]).example(part)
+
+
+def recover_from_everything(execute, wipe, steps):
+    """`execute` runs a script on a host, and `wipe` makes it lose its agent with all files."""
+
+    def on_each(names, script):
+        with ThreadPoolExecutor() as threads:
+            list(threads.map(lambda name: execute(name, script), names))
+
+    def is_whole():
+        status = json.loads(execute("infra3", "etcdpyctl agent status -w json || true") or "{}")
+        return [(row["role"], row["healthy"]) for row in status.get("hosts", ())] == [("member", True)] * 3
+
+    def has_greeting(text):
+        eventually(is_whole, "three healthy members", seconds=120)
+        assert execute("infra2", "etcdpyctl get --quorum /greeting") == text
+
+    def join(names, through, script):
+        token = execute(through, script).splitlines()[-1]
+        on_each(names, steps["join"].replace("PASTE_IT", token).replace("10.0.0.1", f"10.0.0.{through[-1]}"))
+
+    join(NAMES[1:], "infra1", steps["init"])
+    assert "infra3" in execute("infra3", "etcdpyctl agent status")
+    execute("infra1", "etcdpyctl set /greeting hello\netcdpyctl agent app add shop --prefix /shop/")
+    has_greeting("hello")
+    execute("infra1", steps["backup"])
+    execute("infra1", "etcdpyctl set /greeting later")
+    for name in NAMES:
+        execute(name, steps["upgrade"])
+        assert is_whole()
+
+    wipe("infra3")
+    join(["infra3"], "infra1", step(4, "agent remove"))
+    has_greeting("later")
+
+    for name in NAMES[:2]:
+        wipe(name)
+    join(NAMES[:2], "infra3", step(5, "agent remove"))
+    has_greeting("later")
+
+    on_each(NAMES, steps["set aside"])
+    execute("infra1", steps["restore"])
+    on_each(NAMES[1:], steps["restore"].splitlines()[-1])
+    has_greeting("hello")
+
+
+def test_with_docker(host, network, tmp_path):
+    def execute(name, script):
+        script = re.sub(r"10\.0\.0\.(\d)", lambda found: hosts[f"infra{found[1]}"].address, script)
+        script = re.sub("(?m)^etcdpyctl", "docker exec agent etcdpyctl", script)
+        return run(hosts[name], tmp_path, script.replace("/var/backups", str(tmp_path)))
+
+    readme = Page("README.md", CHAPTER)
+    steps = {
+        "init": readme.example("--init"),
+        "join": readme.example("--join"),
+        "backup": step(2, "docker cp"),
+        "upgrade": step(3, "docker rm"),
+        "set aside": step(6, "docker stop"),
+        "restore": step(6, "docker start"),
+    }
+    host.docker("save", f"--output={tmp_path}/etcdpy.tar", "etcdpy")
+    with ExitStack() as stack:
+        hosts = {name: stack.enter_context(Daemon(network, name, "--storage-driver=overlay2")) for name in NAMES}
+        for each in hosts.values():
+            each.host.execute("sh", "-ec", OWN_RESOLVER, network.gateway)
+            each.docker("load", f"--input={tmp_path}/etcdpy.tar")
+        wipe = "docker rm --force agent; docker volume rm etcdpy-agent"
+        recover_from_everything(execute, lambda name: execute(name, wipe), steps)
+
+
+@pytest.mark.skipif(not GROUPS.is_dir(), reason=f"no {GROUPS}")
+def test_with_systemd(machines):
+    machines.start("infra1", "machine")
+    machines.follow("infra1", 1, "pip install")
+    machines.host.docker("commit", "infra1", "installed")
+    for name in NAMES[1:]:
+        machines.start(name, "installed")
+    steps = {
+        "init": step(1, "--init"),
+        "join": step(1, "--join"),
+        "backup": step(2, "snapshot status") + "cp /var/lib/etcdpy-backup/*.db /var/backups/etcdpy.db",
+        "upgrade": step(3, "restart etcdpy-agent"),
+        "set aside": step(6, "stop etcdpy-agent"),
+        "restore": step(6, "start etcdpy-agent"),
+    }
+    wipe = "systemctl stop etcdpy-agent; rm -r /var/lib/etcdpy-agent"
+    recover_from_everything(machines.execute, lambda name: machines.execute(name, wipe), steps)
