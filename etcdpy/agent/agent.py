@@ -258,7 +258,7 @@ class Agent:
             self._is_saved = True
 
     async def _become_ready(self) -> None:
-        if self._member:  # the store may be from a backup that has no users yet
+        if self._member:
             await self._member.reconcile_users()
         await self._report()
         self._is_ready = True

@@ -14,6 +14,7 @@ from etcdpy.agent.agent_port import AgentPort
 from etcdpy.agent.apps import grants_in
 from etcdpy.agent.directory import Directory, Role, State
 from etcdpy.agent.errors import AgentError
+from etcdpy.agent.member_process import has_run
 from etcdpy.agent.problems import Problem
 from etcdpy.agent.roster import Roster
 from etcdpy.agent.silence import SilentHosts
@@ -52,7 +53,8 @@ class MemberHost:
         self._store = store
         self._tasks = tasks
         self._authority = read_pair(directory.authority)
-        self._roster = Roster(directory, self._authority)
+        # New data may be from a backup without users, in which each valid certificate has all rights.
+        self._roster = Roster(directory, self._authority, suspends_apps=not has_run(directory))
         self._id = credentials.own_id(directory)
         known = self._roster.get(self._id)
         self._former_address = known.address if known else ""
@@ -105,8 +107,9 @@ class MemberHost:
         try:
             if grants_in(self._roster.hosts):
                 await self.port.users.reconcile()
+            self._roster.admit_apps()
             self._updating_users.clear()
-        except EtcdError as error:
+        except (EtcdError, OSError) as error:
             self._updating_users.report(error)
 
     def peers_in(self, members: Sequence[Member]) -> dict[str, str]:
@@ -118,7 +121,7 @@ class MemberHost:
         """For the log of a host whose member doesn't work, although the cluster does."""
         own = self._state.address
         reaches = await firewalls.probe(self._state, [own, *self._state.others])
-        if closed := [address for address in self._state.others if not reaches[address]]:
+        if closed := [address for address, is_open in reaches.items() if address != own and not is_open]:
             return f"it can't connect to {closed[0]}. If that member runs, {firewalls.cure(own, closed[0])}"
         if reaches[own]:
             return f"unless it is still copying the data, {firewalls.cure('the other members', own)}"

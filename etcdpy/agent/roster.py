@@ -86,15 +86,26 @@ def member_addresses(state: State, hosts: Iterable[Host]) -> set[str]:
 
 
 class Roster:
-    def __init__(self, directory: Directory, authority: KeyPair) -> None:
+    def __init__(self, directory: Directory, authority: KeyPair, *, suspends_apps: bool = False) -> None:
+        """With `suspends_apps`, the CRL has all applications until `admit_apps`, also across a restart."""
         self._directory = directory
         self._authority = authority
         self._hosts = {host.id: host for host in read_hosts(directory.roster)}
         self._aged_at = self._saved_at = monotonic()
+        revoked = {id for id in credentials.revoked_hosts(directory) if not self.is_removed(id)}
+        suspended = {id for id in revoked if id in self._hosts and self._hosts[id].owner}
+        self._suspends_apps = suspends_apps or bool(suspended)
         # If the only member has lost the file, the CRL is all that keeps removed hosts out.
-        forgotten = [id for id in credentials.revoked_hosts(directory) if not self.is_removed(id)]
-        self.merge(Host(id, JUST_REMOVED, 0, "", "") for id in forgotten)
-        credentials.write_revocations(directory, authority, _removed(self._hosts.values()))
+        self.merge(Host(id, JUST_REMOVED, 0, "", "") for id in revoked - suspended)
+        credentials.write_revocations(directory, authority, self._locked_out(self._hosts))
+
+    def admit_apps(self) -> None:
+        if self._suspends_apps:
+            credentials.write_revocations(self._directory, self._authority, _removed(self._hosts.values()))
+            self._suspends_apps = False
+
+    def _locked_out(self, rows: dict[str, Host]) -> list[str]:
+        return sorted(id for id, row in rows.items() if row.removed_for or (row.owner and self._suspends_apps))
 
     @property
     def hosts(self) -> list[Host]:
@@ -157,10 +168,10 @@ class Roster:
             if not row.removed_for and row.owner in merged and merged[row.owner].removed_for:
                 merged[id] = row._replace(removed_for=JUST_REMOVED)
         merged = {id: host for id, host in merged.items() if host.removed_for <= REMEMBERED_SECONDS}
-        removed = _removed(merged.values())
+        removed = self._locked_out(merged)
         if _without_ages(merged) != _without_ages(self._hosts):
             self._save(merged)
-            if removed != _removed(self._hosts.values()):
+            if removed != self._locked_out(self._hosts):
                 credentials.write_revocations(self._directory, self._authority, removed)
         elif removed and self._aged_at - self._saved_at >= SAVE_AGES_SECONDS:
             with suppress(OSError):  # a full disk only keeps them longer

@@ -133,6 +133,8 @@ class Users:
         await self._v3.call("Auth.RoleGrantPermission", name=name, perm=permission)
         if name not in found.v2_roles:
             patterns = cluster.permissions(f"{rights.prefix or '/'}*", read=True, write=not rights.is_read_only)
+            if rights.prefix.endswith("/"):  # the same directory, as people type it
+                patterns["kv"]["read"].append(rights.prefix.removesuffix("/"))
             await self._v2.run(cluster.change_role(self._v2.session, name, permissions=patterns))
 
     async def _add_user(self, name: str, role: str, found: Accounts) -> None:

@@ -14,9 +14,11 @@ from unittest.mock import patch
 import pytest
 
 from etcdpy.agent import credentials, wire
-from etcdpy.agent.addresses import client_url
+from etcdpy.agent.addresses import client_url, peer_url
 from etcdpy.agent.app_files import files_of
 from etcdpy.agent.errors import AgentError
+from etcdpy.agent.member_process import has_run
+from etcdpy.agent.users import Users
 from etcdpy.base.pki.certificates import describe
 from etcdpy.base.pki.files import read_certificate, read_pair
 from etcdpy.client import AsyncClient, EtcdError, PermissionDenied, v3
@@ -88,7 +90,7 @@ def test_an_application_gets_its_prefix_and_plain_hosts_keep_only_the_keys(hosts
                 assert [node.key for node in await store.v2.ls("/")] == ["/shop"]
             await cannot_administrate(old, new, member)
         async with clients(viewer) as (old, new):
-            assert ((await old.ls("/shop/"))[0].value, (await new.get("/shop/a")).value) == ("2", b"3")
+            assert ((await old.ls("/shop"))[0].value, (await new.get("/shop/a")).value) == ("2", b"3")
             await are_denied(old.delete("/shop/a"), new.put("/shop/a", ""))
         for host in (plain, await hosts.join("later", first)):
             async with host.store() as store:
@@ -154,7 +156,7 @@ def test_the_agents_renew_the_files_and_never_leave_an_application_without_users
         files.certificate.write_text(credentials.text_of(expired))
         await plain.until(lambda: not credentials.is_due(read_certificate(files.certificate)))
         async with first.store() as store:
-            await store.v2.auth.disable()  # as in a backup from before the first application
+            await store.v2.auth.disable()
             await store.v3.call("Auth.AuthDisable")
             await soon(store.v2.auth.enabled)
         async with clients(added) as (old, new):
@@ -194,5 +196,32 @@ def test_the_operators_users_stay_and_a_limited_host_gains_nothing_by_an_applica
         login = {"username": "root", "password": "secret"}
         async with AsyncClient(client_url(first.address), ca=ca, cert=cert, key=key, **login) as root:
             assert await root.users.list()
+
+    hosts.run(scenario())
+
+
+@pytest.mark.long
+def test_a_backup_without_users_never_gives_an_application_all_keys(hosts):
+    async def scenario():
+        first, backup = await hosts.first(), hosts.path / "a.db"
+        root = os.environ | variables_in(await asyncio.to_thread(agent, first.directory.path, "env"))
+        await asyncio.to_thread(subprocess.run, [ETCDPYCTL, "snapshot", "save", backup], env=root, check=True)
+        added = await app(first, "add shop --prefix /shop/")
+        await first.stop()
+        assert has_run(first.directory), "an ordinary restart keeps no application out"
+        shutil.rmtree(first.directory.data)
+        url = peer_url(first.address)
+        flags = f"--data-dir {first.directory.data} --name first --initial-cluster first={url}"
+        words = f"snapshot restore {backup} {flags} --initial-advertise-peer-urls {url}".split()
+        await asyncio.to_thread(subprocess.run, [ETCDPYCTL, *words], check=True)
+        with patch.object(Users, "reconcile", side_effect=EtcdError("not yet")):
+            for _ in range(2):
+                await soon((await first.launch()).is_ready)
+                assert not await is_served(client_url(first.address), *files_of(first.directory, "shop"))
+                await first.stop()
+        await soon((await first.launch()).is_ready)
+        async with clients(added) as (old, new):
+            await new.put("/shop/a", "1")
+            await are_denied(old.get("/a"), new.get("/a"))
 
     hosts.run(scenario())

@@ -9,6 +9,7 @@ import os
 import shutil
 import sys
 import time
+import traceback
 from datetime import timedelta
 from pathlib import Path
 from unittest.mock import patch
@@ -121,6 +122,8 @@ class Host:
     async def stop(self) -> None:
         if self.task is not None and self.task.cancel():
             await asyncio.wait([self.task])
+        if self.task is not None and not self.task.cancelled() and self.task.exception():
+            traceback.print_exception(self.task.exception())  # a failed test shows it
 
     def store(self, *at: Host) -> Store:
         store = Store(self.directory, [host.address for host in at] or self.state.endpoints, SECONDS / 2)
