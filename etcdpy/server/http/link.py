@@ -37,10 +37,10 @@ class Link:
     def progress(self) -> tuple[int, int]:
         """The bytes in the kernel's buffer. If there are any, also those that the client has taken from it. The kernel
         tells, because TLS hides one of our buffers, and these fill only when the kernel's is full."""
-        raw = self.transport.get_extra_info("socket")
         try:
+            raw = self.transport.get_extra_info("socket")
             return (0, 0) if raw is None else send_progress(raw)
-        except (OSError, TypeError, ValueError):  # the socket is closed
+        except (AttributeError, OSError, TypeError, ValueError):  # the socket is closed, or asyncio's TLS transport
             return 0, 0
 
     def abort(self) -> None:
