@@ -343,12 +343,12 @@ def leave(directory: Directory, force: bool) -> None:
     with _failures():
         try:
             text = asyncio.run(wire.call_local(directory.control, {"call": "leave", "force": force}))["text"]
-            directory.wait_until_unlocked()
         except Unreachable:
             with directory.locked():
                 text = asyncio.run(leave_while_stopped(directory, force=force))
     click.echo(text)
     click.echo(docker_advice.UNDO, err=True)
+    directory.wait_until_unlocked()  # last: in the agent's container, this command ends with the agent
 
 
 @agent.command()
