@@ -135,6 +135,11 @@ class Applier:
         return self._begun is not None
 
     @property
+    def history(self) -> int:
+        """The id of the cluster's history, or 0 (`cluster_version`)."""
+        return self._version.history
+
+    @property
     def must_pause(self) -> bool:
         """Whether the time since `begin_turn` is used up."""
         return self._left_ns <= 0
@@ -280,7 +285,7 @@ class Applier:
     def header(self) -> bytes:
         """The content of a snapshot besides the state of the state machine."""
         first_state = self.first_state.pack()
-        version = [] if self._version.current == FIRST and not first_state else [str(self._version.current)]
+        version = [] if self._version.current == FIRST and not first_state else [self._version.pack()]
         return pack_value([self._membership.pack(), self.stamp_ns, *version, *first_state])
 
     def restore(self, snapshot: Snapshot | None) -> None:

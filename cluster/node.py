@@ -295,7 +295,8 @@ class ClusterNode:
     def raise_version(self, version: Version, done: Done) -> None:
         """Gives the cluster a new version."""
         proposal_id = self._proposals.next_id()
-        self._propose_alone(proposal_id, pack_payload(Payload(Kind.VERSION, proposal_id, str(version))), done)
+        text = self._version.entry_for(version, proposal_id)  # these ids begin at 64 random bits in each process
+        self._propose_alone(proposal_id, pack_payload(Payload(Kind.VERSION, proposal_id, text)), done)
 
     def offer_first_state(self, part: str, done: Done) -> None:
         """`done` gets True if the part counts (`first_state`), None if not, or a `ClusterError`."""

@@ -7,10 +7,15 @@ are newer than the cluster are not proposed.
 An entry of the log raises the version, and snapshots contain it. So the log always has this entry before the first
 command that needs it. The version never goes down. A member whose program is older than the cluster's version can't
 apply the log, so it stops.
+
+The same entry gives the cluster's *history* a random id: `0.7.0+history-1f`. Backups need it, because a restored or
+emptied cluster repeats the cluster id, the indexes and the terms. Each founding, restore and import begins at the first
+version, and so gets a new id. The first id stays, until `--force-new-cluster` replaces it.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
@@ -37,6 +42,20 @@ FIRST: Final = Version(0, 1)
 """The version of a new cluster. The first release stops at an entry or a snapshot with another one, as it should."""
 
 
+_HISTORY: Final = "+history-"
+
+
+def with_history(version: Version, history: int) -> str:
+    """The text of a version in an entry or a snapshot. The id 0 means none."""
+    return f"{version}{_HISTORY}{history:x}" if history else str(version)
+
+
+def history_in(text: str) -> int:
+    """The id in a text of `with_history`, or 0."""
+    found = re.fullmatch("[0-9a-f]{1,16}", text.partition(_HISTORY)[2])
+    return int(found[0], 16) if found else 0
+
+
 class ProgramTooOld(Exception):
     """This program can't apply the cluster's log, so this member must stop."""
 
@@ -56,6 +75,19 @@ class ClusterVersion:
         self.current, self.text = FIRST, str(FIRST)
         self.is_newest = self.current >= self.own  # whether it allows all commands of this program
         self._since = since
+        self.history = 0
+
+    def pack(self) -> str:
+        """For the header of a snapshot."""
+        return with_history(self.current, self.history)
+
+    def entry_for(self, version: Version, random_id: int) -> str:
+        """The text that raises the version. It has no id while older members remain, whose snapshots would lose it."""
+        return with_history(version, random_id if version == self.own else 0)
+
+    def replace_history(self, random_id: int) -> None:
+        """A cluster without an id gets one when its version rises."""
+        self.history = random_id if self.history else 0
 
     def refusal(self, command: Any) -> NotCapable | None:
         """The error for a command that must not be proposed yet."""
@@ -80,6 +112,7 @@ class ClusterVersion:
             raise ProgramTooOld(
                 f"the cluster has version {version}, but this program has version {self.program}: install a newer one"
             )
+        self.history = self.history or history_in(text)
         if version > self.current:
             self.current, self.text = version, str(version)
             self.is_newest = version >= self.own

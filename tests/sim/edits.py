@@ -526,8 +526,15 @@ EDITS = [
         "snapshots_forget_the_version",
         "a snapshot lacks the cluster's version",
         "cluster.applier:Applier.header",
-        "[str(self._version.current)]",
+        "[self._version.pack()]",
         "[]",
+    ),
+    Edit(
+        "snapshots_forget_the_history",
+        "a snapshot lacks the id of the history",
+        "cluster.members.cluster_version:ClusterVersion.pack",
+        "self.history",
+        "0",
     ),
     Edit(
         "snapshots_forget_the_time",

@@ -45,3 +45,14 @@ def test_an_invalid_version_is_an_error(text: str) -> None:
 def test_a_program_that_is_older_than_the_cluster_says_so() -> None:
     with pytest.raises(ProgramTooOld, match=r"0\.3\.0.*0\.2\.1"):
         ClusterVersion("0.2.1").change("0.3.0")
+
+
+def test_a_history_gets_its_id_when_no_older_member_remains_and_keeps_it() -> None:
+    version = ClusterVersion("0.7.0")
+    version.change(version.entry_for(Version(0, 6), 1))
+    assert (version.history, version.pack()) == (0, "0.6.0")
+    version.change(version.entry_for(Version(0, 7), 2**64 - 1))
+    later = ClusterVersion("0.8.0")
+    later.change(version.pack())
+    later.change(later.entry_for(Version(0, 8), 3))
+    assert (later.history, later.text) == (2**64 - 1, "0.8.0")
