@@ -2,10 +2,13 @@
 
 This is for clusters that have lost their majority permanently. From now on, all entries in the member's log count as
 committed, because some of them were acknowledged, and it is unknown which ones. All other members are removed, so if
-one of them returns, it learns that. The ids of the cluster and of the member stay the same.
+one of them returns, it learns that. The ids of the cluster and of the member stay the same, but that of the history
+is new, also for a single member: its files may be an old copy.
 """
 
 from __future__ import annotations
+
+import secrets
 
 from cluster.members.cluster_version import ClusterVersion
 from cluster.members.membership import Member, Membership
@@ -23,9 +26,9 @@ log = get_logger(__name__)
 async def force_new_cluster(
     files: OpenedStorage, state_machine: StateMachine, version: ClusterVersion, peer_urls: tuple[str, ...] = ()
 ) -> None:
-    """Rewrites the files of a stopped member, and closes them. `peer_urls` replace its own. Changes nothing if it is
-    already the only member with these, or has never had data. `state_machine` can't be used afterwards. Raises the
-    storage's errors and ProgramTooOld."""
+    """Rewrites the files of a stopped member, and closes them. `peer_urls` replace its own. Changes nothing if it has
+    never had data, or if it is already the only member with these, and its history has no id. `state_machine` can't be
+    used afterwards. Raises the storage's errors and ProgramTooOld."""
     storage, own_id = files.storage, files.metadata.member_id
     if has_no_data(files):
         log.warning("--force-new-cluster is ignored, because this member has no data")
@@ -38,7 +41,8 @@ async def force_new_cluster(
     _remove_others(membership, own_id)
     if peer_urls and membership.get(own_id) is not None:
         membership.apply(ConfChange(ConfChangeType.UPDATE, own_id), Member(own_id, "", peer_urls))
-    if list(membership.members) != before:
+    if list(membership.members) != before or version.history:
+        version.replace_history(secrets.randbits(63) + 1)
         applier.stamp_ns += 1  # the old cluster may have reached the same index and term (`committed_log`)
         term = storage.initial_state()[0].term + 1
         snapshot = Snapshot(storage.last_index + 1, term, ConfState((own_id,)))

@@ -42,6 +42,7 @@ def revert(
     directory: str,
     source: Path | None,
     until: tuple[str, int] | None,
+    history: str | None,
     keep_new: bool,
     dry_run: bool,
     yes: bool,
@@ -62,7 +63,7 @@ def revert(
         raise click.UsageError("v2 has no history: give --from with a snapshot file or a folder of `snapshot follow`")
     reverting.require_terminal(dry_run=dry_run, yes=yes)
     root = canonical(directory).rstrip("/") or "/"
-    request = Request("revert", [root], source, until[1] if until else None, keep_new=keep_new)
+    request = Request("revert", [root], source, until[1] if until else None, keep_new=keep_new, history=history)
     past = _from_undo_file(request, source, root) if undo_file.is_undo_file(source) else _from_backup(request, root)
     present, lead = asyncio.run(_read(target, root, past))
     plan = plan_v2(_wanted(past, present, root, lead), present, time.time(), keep_new=keep_new)
@@ -91,8 +92,8 @@ def revert(
 
 
 def _from_undo_file(request: Request, file: Path, root: str) -> _Past:
-    if request.until is not None:
-        raise click.UsageError(f"--until needs a folder of `snapshot follow`, but {file} is a file")
+    if request.until is not None or request.history is not None:
+        raise click.UsageError(f"--until and --history need a folder of `snapshot follow`, but {file} is a file")
     nodes = {key: entry for key, entry in undo_file.load(file).items() if is_within(key, root)}
     return _Past(nodes, False, set())
 

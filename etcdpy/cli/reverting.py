@@ -41,6 +41,7 @@ class Request(NamedTuple):
     until: int | None = None
     until_revision: int | None = None
     keep_new: bool = False
+    history: str | None = None
 
     def line(self) -> str:
         """For a shell, with the connection flags of the running command. It has a fixed time in place of `10m ago`."""
@@ -48,6 +49,7 @@ class Request(NamedTuple):
             "--until": None if self.until is None else moments.show(self.until),
             "--until-revision": self.until_revision,
             "--from": self.source and self.source.absolute(),
+            "--history": self.history,
         }
         flags = [word for flag, value in values.items() if value is not None for word in (flag, str(value))]
         flags += ["--keep-new"] * self.keep_new + given_connection_flags()
@@ -61,6 +63,7 @@ def flags(command: Callable[..., None]) -> Callable[..., None]:
         click.option("-y", "--yes", is_flag=True, help="Don't ask."),
         click.option("--dry-run", is_flag=True, help="Only print all changes."),
         click.option("--keep-new", is_flag=True, help="Keep the keys that didn't exist then."),
+        click.option("--history", metavar="ID", help="Which history of the folder, if it has several."),
         click.option("--until", type=_moment, metavar="TIME", help="A time in the folder, such as '10m ago'."),
         click.option(
             "--from", "source", type=_source, metavar="PATH", help="A snapshot file, or a folder of `follow`."
@@ -92,7 +95,7 @@ def require_terminal(*, dry_run: bool, yes: bool) -> None:
 
 def load_backup(request: Request) -> Backup:
     from cluster.storage.failures import DataCorrupt
-    from etcdpy.recovery.archive.recovery import Until
+    from etcdpy.recovery.history_choice import HistoryNeeded, Until
     from etcdpy.recovery.revert.backup import Backup
     from etcdpy.recovery.snapshot_file import InvalidSnapshot
 
@@ -100,9 +103,12 @@ def load_backup(request: Request) -> Backup:
     if request.until is not None:
         tell(f"Understood --until as {moments.show(request.until)}")
     report: list[str] = []
+    until = Until(request.until, request.until_revision, request.history)
     try:
         with progress_line(request.source) as progress:
-            return Backup(request.source, Until(request.until, request.until_revision), progress, report.append)
+            return Backup(request.source, until, progress, report.append)
+    except HistoryNeeded as choice:
+        raise click.ClickException(choice.with_commands(lambda name: request._replace(history=name).line())) from None
     except (InvalidSnapshot, DataCorrupt, OSError) as error:
         raise click.ClickException(str(error)) from None
     finally:

@@ -7,6 +7,7 @@ it is complete. Then it loses the secret that signs the tokens of v3, like every
 from __future__ import annotations
 
 import shutil
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -19,6 +20,7 @@ from cluster.storage.syncer import InlineSyncer
 from cluster.storage.wal.record import Mark
 from cluster.storage.wal.wal import WAL
 from etcdpy.base import system
+from etcdpy.recovery.restore import LOST_AND_FOUND, remove_all
 from etcdpy.server.member.log_secrets import entry_without_secret
 from etcdpy.server.member.state_machine import has_secret, without_secret
 
@@ -36,7 +38,7 @@ def back_up(data_dir: Path, wal_dir: Path | None, backup_dir: Path, backup_wal_d
     if not storage_exists(RealDisk(), str(log)):
         raise CannotBackUp(f"{log} has no log of a member")
     for target in filter(None, (backup_dir, backup_wal_dir)):
-        if target.exists() and any(target.iterdir()):
+        if target.exists() and any(path.name != LOST_AND_FOUND for path in target.iterdir()):
             raise CannotBackUp(f"{target} is not empty; choose a new or empty directory")
     copy = DataDir.open(str(backup_dir), None if backup_wal_dir is None else str(backup_wal_dir))
     try:
@@ -51,10 +53,17 @@ def back_up(data_dir: Path, wal_dir: Path | None, backup_dir: Path, backup_wal_d
                     raise
     except BaseException:
         for place in (copy.wal_dir, copy.path):
-            shutil.rmtree(place, ignore_errors=True)
+            _delete(Path(place))
         raise
     finally:
         copy.close()
+
+
+def _delete(place: Path) -> None:
+    """Keeps what the file system's repair may have put there."""
+    with suppress(OSError):
+        remove_all(path for path in place.iterdir() if path.name != LOST_AND_FOUND)
+        place.rmdir()
 
 
 def _copy(source: Path, target: Path, pattern: str) -> None:

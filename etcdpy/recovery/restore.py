@@ -21,8 +21,9 @@ from cluster.start.bootstrap import InitialCluster, create_first_member
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
 from etcdpy.recovery.archive.folder import is_archive
-from etcdpy.recovery.archive.recovery import THE_END, Until, load_archive
+from etcdpy.recovery.archive.recovery import load_archive
 from etcdpy.recovery.data_directory import load_directory
+from etcdpy.recovery.history_choice import THE_END, Until
 from etcdpy.recovery.ownership import hand_over
 from etcdpy.recovery.snapshot_file import dump_for_new_cluster, dump_state, is_from_etcd, no_progress
 from etcdpy.server.config.flag_values import DEFAULT_QUOTA_BYTES
@@ -34,6 +35,8 @@ from etcdpy.server.snapshot_rows import collector_off
 from etcdpy.server.v3.commands import AlarmKind
 
 UNFINISHED: Final = ".restoring"
+LOST_AND_FOUND: Final = "lost+found"
+"""A new ext4 volume has this directory, and still counts as empty."""
 HIGHEST_REVISION: Final = 1 << 62
 """Leaves room for new revisions in the API's 64 bits."""
 
@@ -55,7 +58,7 @@ def restore(
     progress: Progress = no_progress,
     tell: Callable[[str], object] = lambda line: None,
 ) -> int:
-    """Returns the v3 revision of the new cluster. `data_dir` may exist if it is empty, and `wal_dir` may be inside it.
+    """Returns the v3 revision of the new cluster. Empty directories may exist, and `wal_dir` may be in `data_dir`.
     Without `verifies`, the wrong checksums of a file are ignored, the damaged parts of a directory are left out, and an
     archive's base may be that of a member that differed.
     `tell` gets lines for the user. Raises CannotRestore, InvalidSnapshot, OSError and the storage's errors, and then
@@ -67,13 +70,15 @@ def restore(
     has_own_place = wal_dir is not None and not wal_dir.is_relative_to(data_dir)
     places = [wal_dir, data_dir] if wal_dir is not None and has_own_place else [data_dir]
     for place in places:
-        if os.path.lexists(place) and not (place == data_dir and _is_empty(place)):
+        if os.path.lexists(place) and not _is_empty(place):
             raise CannotRestore(f"{place} already exists")
     if not 0 <= bump_revision <= HIGHEST_REVISION:
         raise CannotRestore(f"--bump-revision is {bump_revision}, but must be between 0 and {HIGHEST_REVISION}")
     _validate_source(source, source_wal_dir, places)
     if until != THE_END and not is_archive(source):
-        raise CannotRestore(f"--until and --until-revision need a folder of `snapshot follow`, which {source} is not")
+        raise CannotRestore(
+            f"--history, --until and --until-revision need a folder of `snapshot follow`, which {source} is not"
+        )
     with _dump(source, source_wal_dir, until, verifies, bump_revision, progress, tell) as (revision, pieces):
         if revision > HIGHEST_REVISION:
             raise CannotRestore(f"the revision would be {revision}, but at most {HIGHEST_REVISION} is allowed")
@@ -141,16 +146,16 @@ def _temporary(place: Path) -> Path:
 
 
 def _is_empty(place: Path) -> bool:
-    return place.is_dir() and set(os.listdir(place)) <= {UNFINISHED}
+    return place.is_dir() and set(os.listdir(place)) <= {UNFINISHED, LOST_AND_FOUND}
 
 
 @contextmanager
 def _unfinished(places: list[Path]) -> Iterator[list[Path]]:
-    """Temporary directories, which get their names only at the end. The data directory comes last. If it exists, it
+    """Temporary directories, which get their names only at the end. The data directory comes last. If one exists, it
     may be a mount point: then the temporary directory is inside it. What root creates gets the owner of the data
     directory, or of the folder that it is created in."""
     unfinished = [_temporary(place) for place in places]
-    _remove(unfinished)  # those of an earlier run that was killed
+    remove_all(unfinished)  # those of an earlier run that was killed
     missing = [parent for place in places for parent in place.parents if not parent.exists()]
     existing = next(folder for folder in (places[-1], *places[-1].parents) if folder.exists())
     renamed = []
@@ -158,26 +163,28 @@ def _unfinished(places: list[Path]) -> Iterator[list[Path]]:
         yield unfinished
         hand_over([*unfinished, *missing], existing)
         for temporary, place in zip(unfinished, places, strict=True):
-            for old, new in _renames(temporary, place):
+            for old, new in _renames(temporary, place, is_data_dir=place == places[-1]):
                 old.rename(new)
                 renamed.append(new)
                 RealDisk().fsync_dir(str(new.parent))
     except BaseException:
-        _remove([*unfinished, *renamed])
+        remove_all([*unfinished, *renamed])
         for parent in missing:
             with suppress(OSError):  # another process may use it meanwhile
                 parent.rmdir()
         raise
-    _remove(unfinished)
+    remove_all(unfinished)
 
 
-def _renames(temporary: Path, place: Path) -> list[tuple[Path, Path]]:
+def _renames(temporary: Path, place: Path, *, is_data_dir: bool) -> list[tuple[Path, Path]]:
     if temporary.parent != place:
         return [(temporary, place)]
-    folders = sorted(filter(Path.is_dir, temporary.iterdir()), key=lambda folder: folder.name == "member")
-    return [(folder, place / folder.name) for folder in folders]
+    moved = [path for path in temporary.iterdir() if path.is_dir() or not is_data_dir]
+    return [(path, place / path.name) for path in sorted(moved, key=lambda path: path.name == "member")]
 
 
-def _remove(directories: Iterable[Path]) -> None:
-    for directory in directories:
-        shutil.rmtree(directory, ignore_errors=True)
+def remove_all(paths: Iterable[Path]) -> None:
+    for path in paths:
+        shutil.rmtree(path, ignore_errors=True)
+        with suppress(OSError):
+            path.unlink()

@@ -235,6 +235,24 @@ groups:
           summary: The continuous backup is behind, or does not run.
           description: 'Job "{{ $labels.job }}": {{ $labels.instance }} lacks the newest changes.'
 
+      - alert: etcdpyBackupForeignEndpoint
+        expr: etcdpy_backup_foreign_endpoints > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: An endpoint of the continuous backup has another history.
+          description: 'Job "{{ $labels.job }}": {{ $labels.instance }} skips {{ $value }} of its endpoints.'
+
+      - alert: etcdpyBackupSeveralHistories
+        expr: etcdpy_backup_histories > 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The cluster of the continuous backup was restored or replaced, or has lost its data.
+          description: 'Job "{{ $labels.job }}": {{ $labels.instance }} deletes the earlier history after --keep.'
+
   - name: registrar
     rules:
       - alert: etcdpyRegistrarNotReady

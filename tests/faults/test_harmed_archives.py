@@ -17,7 +17,8 @@ from typing import NamedTuple
 import pytest
 
 from etcdpy.recovery.archive.folder import Survey, timelines
-from etcdpy.recovery.archive.recovery import THE_END, Until, load_archive
+from etcdpy.recovery.archive.recovery import load_archive
+from etcdpy.recovery.history_choice import THE_END, HistoryNeeded, Until
 from etcdpy.recovery.moments import parse
 from etcdpy.recovery.snapshot_file import InvalidSnapshot, no_progress
 from etcdpy.server.v2.store.store import RESTORED_INDEX_STEP
@@ -128,7 +129,7 @@ def mix(folder, archive, draw):
 def test_an_unharmed_archive_gives_each_revision_without_a_warning(archive):
     survey = Survey(archive.real, verifies=True)
     last_of_revision = {state["revision"]: state["keys"] for state in archive.states}
-    assert (survey.damage, survey.mix) == ([], "")
+    assert (survey.damage, survey.mix, len(survey.histories)) == ([], "", 1)
     for span in survey.spans:
         for revision in range(span.first.revision + 1, span.last_revision, 3):
             assert restore(archive.real, Until(revision=revision))[:2] == (revision, last_of_revision[revision])
@@ -139,7 +140,7 @@ def test_an_unharmed_archive_gives_each_revision_without_a_warning(archive):
 def test_two_folders_in_one_place_are_refused(archive, tmp_path):
     for source in (archive.real, archive.drill):
         shutil.copytree(source, tmp_path, dirs_exist_ok=True)
-    with pytest.raises(InvalidSnapshot, match="two histories") as refusal:
+    with pytest.raises(InvalidSnapshot, match=r"(two|several) histories") as refusal:
         restore(tmp_path, THE_END)
     for source in (archive.real, archive.drill):
         assert f"cluster {Survey(source, verifies=False).spans[0].last.cursor.cluster_id:x}" in str(refusal.value)
@@ -147,17 +148,13 @@ def test_two_folders_in_one_place_are_refused(archive, tmp_path):
 
 @pytest.mark.parametrize("lost_bytes", [0, 1])
 def test_one_real_base_shows_that_a_later_timeline_is_a_drill_s(archive, tmp_path, lost_bytes):
-    """Release 0.5 wrote no labels, so there the drill may as well be a cluster that has replaced the real one."""
     base = min(archive.real.glob("*/*.base"))
     (tmp_path / base.parent.name).mkdir()
     (tmp_path / base.parent.name / base.name).write_bytes(base.read_bytes()[: -lost_bytes or None])
     [timeline] = timelines(archive.drill)
     shutil.copytree(timeline, tmp_path / f"000002{timeline.name[6:]}")
-    if archive.release == CURRENT:
-        with pytest.raises(InvalidSnapshot, match="two histories"):
-            restore(tmp_path, THE_END)
-    else:
-        assert f"has replaced that in {tmp_path / base.parent.name} (" in restore(tmp_path, THE_END)[2]
+    with pytest.raises(HistoryNeeded):
+        restore(tmp_path, THE_END)
 
 
 @pytest.mark.parametrize("archive", ["0.5.0", "0.6.0"], indirect=True)
@@ -168,7 +165,10 @@ def test_follow_continues_the_folder_of_an_earlier_release(archive, tmp_path):
         with Follow(cluster.endpoints, tmp_path) as follow:
             follow.catch_up()
             assert follow.stop() == 0
-    assert restore(follow.folder, THE_END)[1] == {"new": "1"}
+    with pytest.raises(HistoryNeeded) as refusal:
+        restore(follow.folder, THE_END)
+    found = [restore(follow.folder, Until(history=name))[1] for name in refusal.value.histories]
+    assert found == [archive.states[-1]["keys"], {"new": "1"}]
     assert restore(follow.folder, Until(time=follow.spans[1].last.time))[1] == archive.states[-1]["keys"]
 
 
@@ -190,8 +190,7 @@ def test_a_harmed_archive_gives_a_true_state_and_its_loss_or_a_refusal(archive, 
                 outcomes["refused"] += 1
                 continue
             if any("drill" in value for value in keys.values()):
-                is_told = archive.release == "0.5.0" and "Warning: nothing shows" in report
-                assert is_told or not has_a_real_header(folder, archive), (seed, until, report)
+                assert not has_a_real_header(folder, archive), (seed, until, report)
                 continue
             outcomes["restored"] += 1
             stated = parse(re.search(r"Used the state of (\S+):", report)[1], 0)

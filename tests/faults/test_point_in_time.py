@@ -352,13 +352,13 @@ def test_histories_with_equal_ids_indexes_and_terms_stay_apart(cluster, follow, 
         put(cluster, b"new")
     follow.catch_up()
     eventually(lambda: "another history" in follow.log_text, "report")
-    assert (keys(follow.folder, time=old), keys(follow.folder)) == ([b"old"], [b"new"])
+    assert (keys(follow.folder, time=old), keys(follow.folder, time=follow.catch_up())) == ([b"old"], [b"new"])
     lose_disks(cluster)
-    restore(follow.folder, cluster)
+    restore(follow.spans[-1].timeline, cluster)
     cluster.start()
     highest = put(cluster, b"restored")
     follow.catch_up()
-    assert (len(follow.spans), keys(follow.folder)) == (3, [b"new", b"restored"])
+    assert (len(follow.spans), keys(follow.folder, revision=highest)) == (3, [b"new", b"restored"])
     words = f"--until={show(old)}", f"--data-dir={tmp_path}/again"
     assert ctl("snapshot", "restore", follow.folder, *words).returncode == 0
     [snapshot] = (tmp_path / "again").rglob("*.snap")
@@ -376,8 +376,11 @@ def test_a_forced_new_cluster_is_another_history_although_the_old_one_reached_it
         cluster.kill()
         survivor.command.append("--force-new-cluster")
         survivor.restart()
-        follow.catch_up()
-        assert len(follow.spans) == 2
+        eventually(lambda: f"skipping {survivor.endpoint}" in follow.log_text, "warning")
+        assert (follow.stop(), len(follow.spans)) == (0, 1), "one of three endpoints is no majority"
+        with Follow([survivor.endpoint], tmp_path) as alone:
+            alone.catch_up()
+        assert len(Survey(follow.folder, verifies=True).histories) == 2
 
 
 def test_it_needs_root_at_all_times_and_gets_no_secret(cluster, tmp_path):

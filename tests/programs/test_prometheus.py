@@ -178,6 +178,8 @@ CASES = [
     Case("etcdpyExpiryLate", gauge("etcdpy_expiry_lag_seconds", "11x60")),
     Case("etcdpyMemberBusy", gauge("etcdpy_event_loop_lag_seconds", "0.6x60")),
     Case("etcdpyClocksDiffer", gauge("etcdpy_clock_difference_seconds", "-2x60", ',member="b"')),
+    Case("etcdpyBackupForeignEndpoint", {'etcdpy_backup_foreign_endpoints{job="backup",instance="a"}': "1x60"}),
+    Case("etcdpyBackupSeveralHistories", {'etcdpy_backup_histories{job="backup",instance="a"}': "2x60"}),
     Case("etcdpyBackupBehind", {'etcdpy_backup_lag_seconds{job="backup",instance="a"}': "61x60"}),
     Case("etcdpyBackupBehind", {'up{job="backup",instance="a"}': "0x60"}),
     Case("etcdpyDiskAlmostFull", gauge("etcdpy_disk_free_bytes", "1000000x60"), "critical"),

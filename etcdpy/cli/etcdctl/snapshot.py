@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import shlex
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -119,7 +121,7 @@ def restore(_: Connection, options: Options) -> None:
     bump, verifies = options["bump-revision"], not options["skip-hash-check"]
     if bool(bump) != options["mark-compacted"]:
         raise Failure(1, "Error: --mark-compacted is required if --bump-revision is above 0, and not allowed otherwise")
-    with one_line_errors(), progress_line(file) as progress:
+    with one_line_errors(), _offering_histories(options), progress_line(file) as progress:
         from etcdpy.recovery.restore import restore as restore_member
         from etcdpy.recovery.snapshot_file import has_old_v2, is_from_etcd
 
@@ -151,6 +153,25 @@ def restore(_: Connection, options: Options) -> None:
             file=sys.stderr,
         )
     print(f"Restored {file} to {data_dir}. Now start {initial.name} with this data directory.", file=sys.stderr)
+
+
+@contextmanager
+def _offering_histories(options: Options) -> Iterator[None]:
+    """If the user must choose, the error has this command for each history."""
+    from etcdpy.recovery.history_choice import HistoryNeeded
+
+    try:
+        yield
+    except HistoryNeeded as choice:
+        words = ["etcdpyctl", "snapshot", "restore", str(only_path(options).absolute())]
+        for name in (flag.names[0] for flag in SNAPSHOT["restore"].flags):
+            value = options[name]
+            if value is True:
+                words.append(f"--{name}")
+            elif value and name != "history":
+                words += f"--{name}", str(value[0] if isinstance(value, Value) else value)
+        listing = choice.with_commands(lambda history: shlex.join([*words, "--history", history]))
+        raise Failure(1, f"Error: {listing}") from None
 
 
 def _initial_cluster(options: Options) -> InitialCluster:
@@ -222,6 +243,7 @@ SNAPSHOT: Final = {
         (
             Flag(("until",), Value, "restore a FOLDER up to this time, such as 2026-12-27T14:03:07Z (default: all)"),
             Flag(("until-revision",), Value, "restore a FOLDER up to this v3 revision"),
+            Flag(("history",), Value, "which history of a FOLDER to restore; without it, the command lists them"),
             Flag(("name",), str, "name of this member (default: default)"),
             Flag(("data-dir",), str, "path to the new data directory (default: NAME.etcd)"),
             Flag(("wal-dir",), str, "path to the new WAL directory (default: in the data directory)"),

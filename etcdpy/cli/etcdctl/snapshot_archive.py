@@ -7,6 +7,7 @@ import os
 import signal
 import sys
 from contextlib import suppress
+from itertools import groupby
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -21,8 +22,8 @@ if TYPE_CHECKING:
     from etcdpy.recovery.archive.changes import Change
     from etcdpy.recovery.archive.folder import Survey
     from etcdpy.recovery.archive.follow import Follower
-    from etcdpy.recovery.archive.recovery import Until
     from etcdpy.recovery.archive.timeline import Span
+    from etcdpy.recovery.history_choice import Until
 
 
 class Value(list[str]):
@@ -67,9 +68,14 @@ def _serve_metrics(address: str, follower: Follower) -> None:
 
     def metrics() -> list[Metric]:
         lag = (now() - follower.current_at) / SECOND if follower.current_at else float("inf")
+        foreign = len(follower.endpoints.foreign)
         return [
             Metric("etcdpy_backup_lag_seconds", "Age of the last moment that can be restored.", lag),
             Metric("etcdpy_backup_gaps_total", "Times that the backup could not continue its log.", follower.gaps),
+            Metric("etcdpy_backup_foreign_endpoints", "Endpoints that are skipped for their other history.", foreign),
+            Metric(
+                "etcdpy_backup_histories", "Histories in the folder. With several, a restore asks.", follower.histories
+            ),
         ]
 
     try:
@@ -80,16 +86,17 @@ def _serve_metrics(address: str, follower: Follower) -> None:
 
 
 def read_until(options: Options) -> Until:
-    from etcdpy.recovery.archive.recovery import Until
+    from etcdpy.recovery.history_choice import Until
 
+    [history] = options["history"] or [None]
     if not options["until-revision"]:
-        return Until(time=_moment(options, "until"))
+        return Until(time=_moment(options, "until"), history=history)
     [text] = options["until-revision"]
     if options["until"]:
         raise Failure(1, "Error: give either --until or --until-revision")
     if not text.isdecimal() or not int(text):
         raise Failure(1, f"Error: --until-revision {text!r}: expected a v3 revision, which is at least 1")
-    return Until(revision=int(text))
+    return Until(revision=int(text), history=history)
 
 
 def _moment(options: Options, flag: str) -> int | None:
@@ -118,7 +125,9 @@ def log(etcd: Connection, options: Options) -> None:
         for before, span in zip([None, *spans], spans, strict=False):
             if span.last.time < since:
                 continue
-            if before is not None and span.first.time > since:
+            if len(survey.histories) > 1:
+                print(f"History {_history_of(survey, span)}:", file=sys.stderr)
+            if before and _history_of(survey, before) == _history_of(survey, span) and span.first.time > since:
                 print(f"Warning: gap from {show(before.last.time)} to {show(span.first.time)}", file=sys.stderr)
             with progress_line(folder) as progress:
                 mismatch = list_changes(span, prefix, since, lambda change: print(erase + form(change)), progress)
@@ -126,6 +135,10 @@ def log(etcd: Connection, options: Options) -> None:
             if mismatch:
                 raise Failure(1, f"Error: these changes may not be the cluster's: {mismatch}")
     _fail_unless_whole(survey, spans)
+
+
+def _history_of(survey: Survey, span: Span) -> str:
+    return next(name for name, found in survey.histories.items() if any(one.path == span.timeline for one in found))
 
 
 def _change_as_text(change: Change) -> str:
@@ -149,6 +162,7 @@ def print_status(folder: Path, output: str) -> None:
             "first_revision": span.first.revision,
             "last_revision": span.last_revision,
             "timeline": span.timeline.name,
+            "history": _history_of(survey, span),
         }
         for span in spans
     ]
@@ -163,7 +177,9 @@ def print_status(folder: Path, output: str) -> None:
         print("\n\n".join("\n".join(f'"{name}" : {json.dumps(one[name])}' for name in one) for one in ranges))
     else:
         line = "{from} to {until}, revisions {first_revision} to {last_revision}"
-        print("\n(gap)\n".join(map(line.format_map, ranges)))
+        for history, group in groupby(ranges, lambda one: one["history"]):
+            heading = f"(history {history})\n" if len(survey.histories) > 1 else ""
+            print(heading + "\n(gap)\n".join(map(line.format_map, group)))
     _fail_unless_whole(survey, spans)
 
 
@@ -177,6 +193,8 @@ def _survey(folder: Path) -> tuple[Survey, list[Span]]:
         survey = Survey(folder, verifies=True, progress=progress)
         require_spans(survey)
         spans = trusted_spans(survey, progress, warnings.append)
+    if len(survey.histories) > 1:
+        warnings.append(f"Warning: {folder} has several histories, so a restore needs --history or --until.")
     for warning in warnings:
         print(warning, file=sys.stderr)
     if not spans:

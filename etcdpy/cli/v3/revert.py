@@ -43,6 +43,7 @@ def revert(
     until_revision: int | None,
     source: Path | None,
     until: tuple[str, int] | None,
+    history: str | None,
     keep_new: bool,
     dry_run: bool,
     yes: bool,
@@ -58,7 +59,7 @@ def revert(
     etcdpyctl v3 revert /app/ --until '10m ago' --from /backup
     etcdpyctl v3 revert /app/ --from monday.db
     """
-    request = Request("v3 revert", prefixes, source, until[1] if until else None, until_revision, keep_new)
+    request = Request("v3 revert", prefixes, source, until[1] if until else None, until_revision, keep_new, history)
     _validate(request, until[0] if until else "")
     reverting.require_terminal(dry_run=dry_run, yes=yes)
     plan, granted_ttls = asyncio.run(_plan(target, request, _from_backup(request) if source else None))
@@ -82,6 +83,8 @@ def _validate(request: Request, until_text: str) -> None:
         raise click.UsageError(
             "--until needs --from with a folder of `snapshot follow`: the store's history has no times"
         )
+    if not request.source and request.history is not None:
+        raise click.UsageError("--history needs --from with a folder of `snapshot follow`")
     if not (request.source or request.until_revision):
         raise click.UsageError("give --until-revision for the store's own history, or --from for a backup")
     for word in request.prefixes if until_text and len(request.prefixes) > 1 else ():

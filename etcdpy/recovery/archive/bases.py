@@ -2,6 +2,7 @@
 
 A base is a snapshot file. Its header has the applier's three fields, and then those of `BaseHeader`: the member writes
 the first four (`etcdpy/server/member/log_feed.py`), and `follow` adds the rest. Release 0.5 wrote only the first two.
+The id of the history is in the applier's fields, so a base has it even if an earlier release has saved it.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import msgpack
 
 from cluster.codec import unpack_value
 from cluster.committed_log import Cursor
+from cluster.members.cluster_version import history_in
 from cluster.storage.failures import DataCorrupt
 from cluster.storage.read_only_disk import ReadOnlyDisk
 from cluster.storage.snapshot_format import SnapshotReader, encoded
@@ -50,11 +52,12 @@ def read_base(path: Path, *, verifies: bool) -> BaseHeader:
     if verifies:
         deque(reader.pieces(), maxlen=0)
     try:
-        fields = unpack_value(reader.header)[_OF_APPLIER:]
+        _, _, version, *fields = unpack_value(reader.header)
         cursor, head = Cursor(*fields[0]), Head(*fields[1])
         member, named = fields[2:4] or (UNKNOWN_MEMBER, None)
         label, followed = fields[4:6] or (UNLABELLED, 0)
-        return BaseHeader(cursor, head, member, named, Label(*label), followed)
+        label = Label(*label) if len(label) == len(UNLABELLED) else Label(timeline=label[1])  # as in log format 2
+        return BaseHeader(cursor, head, member, named, label._replace(history=history_in(version)), followed)
     except (ValueError, TypeError, IndexError):
         raise DataCorrupt(str(path), 0, "not a base of `snapshot follow`") from None
 

@@ -21,7 +21,7 @@ from etcdpy.recovery.moments import now
 from etcdpy.recovery.save import PIECE_BYTES, SILENCE_SECONDS, failure_text, login_headers, refusal_text
 from etcdpy.server.etcd_files.snapshot.file import Progress
 from etcdpy.server.member.corruption_check import is_named
-from etcdpy.server.member.log_feed import BASE_PATH, LOG_PATH, Head
+from etcdpy.server.member.log_feed import BASE_PATH, COMPACTED, HISTORY_HEADER, LOG_PATH, OTHER_HISTORY, Head
 from raft.messages import Entry
 
 RESPONSE_SECONDS: Final = 2.0
@@ -61,11 +61,12 @@ class SavedBase(NamedTuple):
 
 
 class Feed:
-    """Keeps its connection. The methods raise FeedError."""
+    """Keeps its connection. `history` is the id in the last response, or 0. The methods raise FeedError."""
 
     def __init__(self, url: str, tls: ssl.SSLContext | None, user: tuple[str, str] | None) -> None:
         """Raises ValueError for an invalid URL."""
         self.endpoint = Endpoint(url)
+        self.history = 0
         self._tls = tls
         self._user = user
         self._connection = HTTPConnection(self.endpoint.name)
@@ -73,8 +74,12 @@ class Feed:
     def close(self) -> None:
         self._connection.close()
 
-    def entries(self, after: Cursor) -> Batch:
-        sent, body = now(), b"".join(self._pieces(LOG_PATH, after, RESPONSE_SECONDS))
+    def copy(self) -> Feed:
+        return Feed(self.endpoint.url, self._tls, self._user)
+
+    def entries(self, after: Cursor, history: int) -> Batch:
+        """With the `history` 0, only the cursor tells whether the member has the same one."""
+        sent, body = now(), b"".join(self._pieces(LOG_PATH, after, RESPONSE_SECONDS, history))
         try:
             cursor, head, rows = unpack_value(body)
             entries = [
@@ -86,11 +91,11 @@ class Feed:
             self.close()
             raise FeedError(self.endpoint.url, "the response is incomplete, or not from etcdpy") from None
 
-    def save_base(self, file: Path, after: Cursor | None, progress: Progress) -> SavedBase:
+    def save_base(self, file: Path, after: Cursor | None, history: int, progress: Progress) -> SavedBase:
         """Has its own connection, so another thread may call it. Also raises OSError. It takes no base that an alarm
         may name: a member of release 0.5 sends one all the same, and the alarm may have come after the request."""
         sent, received = now(), 0
-        with closing(Feed(self.endpoint.url, self._tls, self._user)) as own, Download(file) as download:
+        with closing(self.copy()) as own, Download(file) as download:
             for piece in own._pieces(BASE_PATH, after, SILENCE_SECONDS):
                 received = received or now()
                 download.write(piece)
@@ -100,13 +105,15 @@ class Feed:
                 named = named_in(Path(download.readable()), header)
             except DataCorrupt:
                 raise FeedError(self.endpoint.url, "the snapshot was damaged on its way") from None
+            if history not in (0, header.label.history):
+                raise FeedError(self.endpoint.url, "its base is from another history", UNUSABLE_BASE)
             if is_named(header.member, named):
                 reason = "the alarm CORRUPT may name this member, so its base is not used"
                 raise FeedError(self.endpoint.url, reason, UNUSABLE_BASE)
             download.keep()
         return SavedBase(file, header._replace(named=named), Batch(header.cursor, header.head, [], sent, received))
 
-    def _pieces(self, path: str, after: Cursor | None, silence_seconds: float) -> Iterator[bytes]:
+    def _pieces(self, path: str, after: Cursor | None, silence_seconds: float, history: int = 0) -> Iterator[bytes]:
         connection, query = self._connection, f"?after={'-'.join(map(str, after))}" if after else ""
         is_sent = has_answered = connection.sock is not None
         try:
@@ -115,6 +122,10 @@ class Feed:
             connection.request("POST", path + query, headers=AGENT | login_headers(self._user))
             with connection.getresponse() as response:
                 has_answered = True
+                self.history = int(response.getheader(HISTORY_HEADER, "0"), 16)
+                if response.status in (200, COMPACTED) and history not in (0, self.history):
+                    self.close()
+                    raise FeedError(self.endpoint.url, "the cluster has another history than the backup", OTHER_HISTORY)
                 if response.status != 200:
                     reason = refusal_text(response)
                     self.close()
@@ -122,7 +133,7 @@ class Feed:
                 socket.settimeout(silence_seconds)
                 while piece := response.read(PIECE_BYTES):
                     yield piece
-        except (OSError, HTTPException) as error:
+        except (OSError, HTTPException, ValueError) as error:
             self.close()
             reason = failure_text(self.endpoint, error, is_sent=is_sent, has_answered=has_answered)
             raise FeedError(self.endpoint.url, reason) from None

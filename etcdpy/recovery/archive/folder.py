@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
-from functools import cached_property
+from copy import copy
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Final
 
 from etcdpy.recovery.archive.bases import BASE
-from etcdpy.recovery.archive.histories import find_mix
+from etcdpy.recovery.archive.histories import find_histories, find_mix
 from etcdpy.recovery.archive.segments import FINISHED, End
 from etcdpy.recovery.archive.timeline import Timeline, numbered
 from etcdpy.recovery.moments import show
@@ -32,7 +33,7 @@ def timelines(folder: Path) -> list[Path]:
 
 class Survey:
     """`timelines` and `spans` have the oldest first. `damage` has a line for each damaged or missing file. `mix` names
-    two histories if the folder has several. `reaches_end` is whether no file has anything newer than the last span."""
+    two histories within one timeline. `reaches_end` is whether no file has anything newer than the last span."""
 
     def __init__(self, folder: Path, *, verifies: bool, progress: Progress = no_progress) -> None:
         """Without `verifies`, it reads only the ends of files. Raises OSError."""
@@ -40,33 +41,47 @@ class Survey:
         self.bytes = 0
         self._verifies = verifies
         self._progress = progress
-        self.timelines: list[Timeline] = []
+        found = []
         for path in timelines(folder):
             with suppress(FileNotFoundError):  # `follow` has just deleted it
-                self.timelines.append(Timeline(path, verifies=verifies, on_read=self._count))
+                found.append(Timeline(path, verifies=verifies, on_read=self._count))
+        self._all = found
+        self._summarize(found)
+
+    def only(self, chosen: list[Timeline]) -> Survey:
+        """As if the folder had only these timelines, and those that are too damaged to tell their history."""
+        part = copy(self)
+        part._summarize([one for one in self.timelines if one in chosen or not one.marks])
+        return part
+
+    def _summarize(self, found: list[Timeline]) -> None:
+        self.timelines = found
+        self.histories = find_histories(found)
         self.spans = [span for timeline in self.timelines for span in timeline.spans]
         self.damage = [line for timeline in self.timelines for line in timeline.damage]
         self.mix = find_mix(self.timelines)
         self.reaches_end = bool(self.timelines) and self.timelines[-1].reaches_end
-        if self.reaches_end and self.lacks_last_files and self.spans[-1].segments and self.timelines[-1].path != folder:
+        if self.reaches_end and self.lacks_last_files and self.spans[-1].segments and found[-1].path != self.folder:
             last = self.spans[-1].segments[-1]
             self.damage.append(f"{last.path}: the log after this file, from {show(last.last.time)} on, is missing")
 
     @property
     def lacks_last_files(self) -> bool:
         """Whether the backup went on after the last span, which must exist."""
-        segments = self.spans[-1].segments
+        segments, last = self.spans[-1].segments, self.timelines[-1]
+        if segments and not last.label.history and last is not self._all[-1]:
+            return False  # release 0.6 wrote `CONTINUED` before another history, too
         return not segments or (segments[-1].end is End.CONTINUED and segments[-1].path.suffix == FINISHED)
 
     @cached_property
-    def other_timelines(self) -> list[Timeline]:
-        """For a timeline that is read alone, the others of its archive, if they can be read."""
+    def all_timelines(self) -> list[Timeline]:
+        """Those of all histories, and for a timeline that is read alone, those of its archive, if they can be read."""
         folder = self.folder.resolve()
         with suppress(OSError):
-            if folder in timelines(folder.parent):
-                others = (path for path in timelines(folder.parent) if path != folder)
-                return [Timeline(path, verifies=self._verifies, on_read=bool) for path in others]
-        return []
+            if self._all and folder in (paths := timelines(folder.parent)):
+                read = partial(Timeline, verifies=self._verifies, on_read=bool)
+                return [self._all[0] if path == folder else read(path) for path in paths]
+        return self._all
 
     def _count(self, path: Path) -> None:
         self.bytes += path.stat().st_size

@@ -9,31 +9,21 @@ import gc
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
-from typing import Final, NamedTuple
 
 from cluster.storage.failures import DataCorrupt
 from etcdpy.recovery.archive.folder import Survey
-from etcdpy.recovery.archive.histories import describe_gaps
 from etcdpy.recovery.archive.playback import Playback, Stop
-from etcdpy.recovery.archive.segments import End
+from etcdpy.recovery.archive.segments import OPEN
 from etcdpy.recovery.archive.timeline import Base, Span
 from etcdpy.recovery.archive.trust import Trust
+from etcdpy.recovery.history_choice import Until, choose
 from etcdpy.recovery.moments import show
 from etcdpy.recovery.snapshot_file import InvalidSnapshot
 from etcdpy.server.etcd_files.snapshot.file import Progress
 from etcdpy.server.member.state_machine import StateMachine
 from etcdpy.server.v2.store.store import RESTORED_INDEX_STEP
-
-
-class Until(NamedTuple):
-    """Has at most one of them. A time includes its changes. A revision includes all up to the next revision."""
-
-    time: int | None = None
-    revision: int | None = None
-
-
-THE_END: Final = Until()
 
 
 def load_archive(
@@ -55,7 +45,6 @@ def load_archive(
     if playback is None:  # another base, or the part of a file before its damage, may do
         survey, lines = Survey(folder, verifies=True, progress=progress), []
         playback = play(survey, until, progress, lines.append, verifies=verifies)
-    lines += describe_gaps(survey.timelines)
     for line in (*(f"Warning: a file is damaged or missing: {one}" for one in survey.damage), *lines):
         tell(line)
     machine, keys = playback.machine, playback.machine.v3.store.keys
@@ -64,20 +53,15 @@ def load_archive(
         f" and v2 index {machine.v2.store.index}."
     )
     # Clients may have seen the revisions of an earlier restore. Whole steps keep this equal for copies of other ages.
-    ahead = _highest_revision(survey) - keys.revision
+    ahead = max(span.last_revision for one in survey.all_timelines for span in one.spans) - keys.revision
     skipped = round(ahead / RESTORED_INDEX_STEP) * RESTORED_INDEX_STEP
     machine.v2.store.index += skipped
     machine.begin_again(playback.stamp_ns, max(bump_revision, skipped + RESTORED_INDEX_STEP))
     return machine
 
 
-def _highest_revision(survey: Survey) -> int:
-    """A timeline that is restored alone still counts the others of its archive."""
-    return max(span.last_revision for one in (*survey.timelines, *survey.other_timelines) for span in one.spans)
-
-
 def require_spans(survey: Survey) -> None:
-    """Raises InvalidSnapshot unless the folder has something to restore, and all of it from one backup."""
+    """Raises InvalidSnapshot unless the folder has something to restore, and no subfolder mixes histories."""
     if survey.mix:
         raise InvalidSnapshot(survey.mix)
     if not survey.spans:
@@ -89,6 +73,10 @@ def play(
 ) -> Playback:
     """Replays from the newest base that can be trusted. Raises InvalidSnapshot, DataCorrupt, OSError."""
     require_spans(survey)
+    survey = choose(survey, until, partial(_describe_keys, progress))
+    require_spans(survey)
+    for older, newer in pairwise(one for one in survey.timelines if one.marks):
+        tell(f"The history has a gap from {show(older.marks[-1].time)} to {show(newer.marks[0].time)}.")
     span, bases = _starts(survey, until, tell)
     trust, reasons = Trust(survey, progress), []
     for base in reversed(bases):
@@ -115,6 +103,15 @@ def play(
     )
 
 
+def _describe_keys(progress: Progress, history: Survey) -> str:
+    gc.collect()  # frees the state of the previous history
+    for span in history.spans[-1:]:
+        for base in reversed(span.bases):
+            with suppress(DataCorrupt, InvalidSnapshot):
+                return f"{_replay(span, base, Until(), progress).machine.count_keys()} keys"
+    return "damaged"
+
+
 def _starts(survey: Survey, until: Until, tell: Callable[[str], object]) -> tuple[Span, list[Base]]:
     """The bases from which the log leads to the wanted state. There is at least one."""
     if until.time is not None:
@@ -129,7 +126,7 @@ def _starts(survey: Survey, until: Until, tell: Callable[[str], object]) -> tupl
         raise _refusal(survey, f"the end of the backup is lost: restore the rest with --until {end}")
     if survey.lacks_last_files:
         tell(f"Warning: the end of the backup is lost: it went on, but this copy lacks all changes after {end}.")
-    elif span.segments[-1].end is not End.STOPPED:
+    elif span.segments[-1].path.suffix == OPEN:
         tell(f"The last log file is still open, so the cluster may have made changes after {end}.")
     else:  # a copy that ends at an earlier stop has the very files that the folder had then
         tell(f"The log ends at {end}. If `follow` has run since then, this copy lacks its later files.")
@@ -173,8 +170,6 @@ def _count_steps(span: Span, base: Base, revision: int, progress: Progress) -> t
 def trusted_spans(survey: Survey, progress: Progress, tell: Callable[[str], object]) -> list[Span]:
     """The spans with only the bases that no alarm rules out. A doubted base is worth its replay only if it adds
     earlier times. Raises InvalidSnapshot, DataCorrupt, OSError."""
-    for line in describe_gaps(survey.timelines):
-        tell(line)
     trust, spans = Trust(survey, progress), []
     for span in survey.spans:
         bases: list[Base] = []
@@ -192,9 +187,9 @@ def _span_with(
     survey: Survey, wanted: int, kind: str, text: Callable[[int], str], ends: Callable[[Span], tuple[int, int]]
 ) -> Span:
     found = [span for span in survey.spans if ends(span)[0] <= wanted <= ends(span)[1]]
-    if len({span.timeline for span in found}) > 1:
+    if kind == "time" and len({span.timeline for span in found}) > 1:
         choice = ", ".join(str(span.timeline) for span in found)
-        raise _refusal(survey, f"{kind} {text(wanted)} is in several histories: restore one of {choice}")
+        raise _refusal(survey, f"the clock has passed {text(wanted)} twice: restore one of {choice}")
     if found:
         return found[-1]
     limits = sorted(end for span in survey.spans for end in ends(span))

@@ -13,11 +13,13 @@ from __future__ import annotations
 
 import shutil
 from contextlib import suppress
+from itertools import pairwise
 from typing import Final
 
 from etcdpy.recovery.archive.alarms import KnownAlarms
 from etcdpy.recovery.archive.bases import BASE, read_base
 from etcdpy.recovery.archive.folder import Survey
+from etcdpy.recovery.archive.histories import find_histories
 from etcdpy.recovery.archive.timeline import Base, Segment, Span, log_files, numbered
 from etcdpy.recovery.archive.trust import Trust
 from etcdpy.recovery.moments import SECOND
@@ -55,6 +57,9 @@ def prune(survey: Survey, keep: int, alarms: KnownAlarms | None = None) -> None:
     until its own log is that long. Raises OSError, DataCorrupt, InvalidSnapshot."""
     if survey.mix:
         raise InvalidSnapshot(survey.mix)
+    for older, newer in pairwise(one for one in survey.timelines if one.marks):
+        if newer.marks[0].time < older.marks[-1].time and len(find_histories([older, newer])) > 1:
+            raise InvalidSnapshot(f"two histories were recorded at the same time: move {older.path} or {newer.path}")
     if (oldest := _moment_of_age(survey, keep, keep)) is None:
         return
     span, time = oldest

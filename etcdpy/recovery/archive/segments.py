@@ -5,7 +5,8 @@ CRC-32 of the length, the CRC-32 of its body, and the body: a `Point`, and the `
 first record has no rows, and repeats the last point of the previous file. The last record of a finished file has an
 `End` in place of rows.
 
-Format 1, of release 0.5, has no label, and all its finished files end with `End.STOPPED`.
+Format 1, of release 0.5, has no label, and all its finished files end with `End.STOPPED`. Format 2, of release
+0.6, has another label, of which only the timeline's id is used.
 """
 
 from __future__ import annotations
@@ -31,8 +32,9 @@ CLOCK_STEP: Final = 5 * SECOND
 """A wall clock that is off by more than this from one `Point` to the next has been set."""
 
 _NAME: Final = b"etcdpy archive"
-_VERSION: Final = 2
-_LABEL: Final = struct.Struct("<QQQq")
+_VERSION: Final = 3
+_LABEL: Final = struct.Struct("<QQQ")
+_LABELS: Final = {2: struct.Struct("<8xQ16x"), _VERSION: _LABEL}
 _CHECKSUM_BYTES: Final = 4
 _ZEROS: Final = bytes(1 << 20)
 _FRAME: Final = struct.Struct("<III")
@@ -44,16 +46,15 @@ Row: TypeAlias = tuple[int, int, int, bytes]
 
 class Label(NamedTuple):
     """Each file has the label of its timeline, because names and folders get mixed up in copies. The ids are random.
-    A timeline inherits `archive` from its `parent`, whose log ends by the time `parent_end`. 0 means unknown."""
+    `history` is the cluster's id for it, or 0 before version 0.7. `follow` chooses a new `branch` if that id can't show
+    that the log is another one, as when a member runs on an old copy of its files."""
 
-    archive: int = 0
     timeline: int = 0
-    parent: int = 0
-    parent_end: int = 0
+    history: int = 0
+    branch: int = 0
 
 
 UNLABELLED: Final = Label()
-"""For all files of a timeline that release 0.5 has begun."""
 
 
 class End(Enum):
@@ -143,10 +144,11 @@ def _read_label(file: BinaryIO) -> Label:
         raise InvalidSnapshot(f"{file.name} has format version {int(version)}: install a newer etcdpy")
     if int(version) == 1:
         return UNLABELLED
-    packed = file.read(_LABEL.size)
+    layout = _LABELS[int(version)]
+    packed = file.read(layout.size)
     if file.read(_CHECKSUM_BYTES) != _checksum(packed):
         raise DataCorrupt(file.name, 0, "the beginning of the file is damaged")
-    return Label(*_LABEL.unpack(packed))
+    return Label(*layout.unpack(packed))
 
 
 def _read(file: BinaryIO) -> Record | None:

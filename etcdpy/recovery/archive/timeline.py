@@ -128,6 +128,11 @@ class Timeline:
             self.damage.append(f"{path}: the base snapshot is missing")
 
     @property
+    def label(self) -> Label:
+        """Needs a mark. The files from before an upgrade lack the id of the history."""
+        return max(mark.label for mark in self.marks)
+
+    @property
     def reaches_end(self) -> bool:
         """False if a file has, or may have, something newer than the last span."""
         if not self.spans:

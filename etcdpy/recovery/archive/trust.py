@@ -36,8 +36,7 @@ class Trust:
     """The methods raise DataCorrupt, InvalidSnapshot, OSError."""
 
     def __init__(self, survey: Survey, progress: Progress, known: KnownAlarms | None = None) -> None:
-        name = survey.folder.resolve().name  # a timeline that is restored alone may have its alarm in a later one
-        self._timelines = [*survey.timelines, *(one for one in survey.other_timelines if one.path.name > name)]
+        self._timelines = survey.all_timelines  # a timeline that is restored alone may have its alarm in a later one
         self._progress = progress
         self._alarms_in_log = known.in_log if known else alarms_in_log
         self._found: dict[int, tuple[tuple[int, int], list[_Raised]]] = {}  # by cluster id: from where on, and what

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from cluster.storage.disk import RealDisk, opened, replace_file
+from cluster.storage.disk import RealDisk, opened
 from etcdpy.recovery.archive.segments import (
     FINISHED,
     OPEN,
@@ -20,23 +19,25 @@ from etcdpy.recovery.archive.segments import (
     read_label,
     records,
 )
+from etcdpy.recovery.folder_claim import Claim
 
 SEGMENT_BYTES: Final = 64 << 20
 
 
-def create_segment(timeline: Path, number: int, label: Label, point: Point) -> Path:
+def create_segment(claim: Claim, timeline: Path, number: int, label: Label, point: Point) -> Path:
     path = timeline / f"{number:010}{OPEN}"
-    replace_file(RealDisk(), str(path), beginning(label, point))
+    claim.write(path, beginning(label, point))
     return path
 
 
 class Writer:
-    """`point` is durable. All methods raise OSError."""
+    """`point` is durable. All methods raise OSError, and CannotSave without the claim."""
 
-    def __init__(self, newest: Path, segment_length: int) -> None:
+    def __init__(self, claim: Claim, newest: Path, segment_length: int) -> None:
         """A file is finished when it covers `segment_length` microseconds. Raises DataCorrupt."""
         self.timeline = newest.parent
         self.label = read_label(newest)
+        self._claim = claim
         self._segment_length = segment_length
         self._continue(newest)
 
@@ -48,7 +49,7 @@ class Writer:
             last = record
         self.point, self._path, self._size = last.point, path, last.end_offset
         if path.suffix == OPEN:
-            os.truncate(path, self._size)
+            self._claim.write(path, path.read_bytes()[: self._size])  # fences the previous run
             if last.end is End.CONTINUED:
                 self._roll()
             elif last.end is End.STOPPED:
@@ -63,8 +64,15 @@ class Writer:
             self._write(encode(point, End.CONTINUED))
             self._roll()
 
+    def set_history(self, history: int) -> None:
+        """Begins the next file, with the id that the cluster has got at its upgrade."""
+        self.label = self.label._replace(history=history)
+        if self._path.suffix == OPEN:
+            self._write(encode(self.point, End.CONTINUED))
+            self._roll()
+
     def finish(self, end: End) -> None:
-        """`End.CONTINUED` needs a later timeline."""
+        """`End.CONTINUED` needs a later timeline of the same history."""
         if self._path.suffix == OPEN:
             self._write(encode(self.point, end))
             self._rename()
@@ -75,15 +83,17 @@ class Writer:
         self._continue(following)
 
     def _create_next(self) -> Path:
-        return create_segment(self.timeline, int(self._path.stem) + 1, self.label, self.point)
+        return create_segment(self._claim, self.timeline, int(self._path.stem) + 1, self.label, self.point)
 
     def _write(self, data: bytes) -> None:
         disk = RealDisk()
         with opened(disk, str(self._path)) as handle:  # by its name, so that a deleted file is noticed
+            self._claim.verify()
             disk.pwrite(handle, data, self._size)
             disk.fdatasync(handle)
         self._size += len(data)
 
     def _rename(self) -> None:
+        self._claim.verify()
         self._path = self._path.rename(self._path.with_suffix(FINISHED))
         RealDisk().fsync_dir(str(self.timeline))

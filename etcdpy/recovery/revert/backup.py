@@ -13,7 +13,8 @@ from cluster.storage.read_only_disk import ReadOnlyDisk
 from cluster.storage.snapshot_format import SnapshotReader
 from etcdpy.client.v3.values import Item, key_range
 from etcdpy.recovery.archive.folder import is_archive
-from etcdpy.recovery.archive.recovery import THE_END, Until, load_archive
+from etcdpy.recovery.archive.recovery import load_archive
+from etcdpy.recovery.history_choice import THE_END, Until
 from etcdpy.recovery.revert.plan import Entry
 from etcdpy.recovery.snapshot_file import InvalidSnapshot, is_from_etcd, load_for_new_cluster, no_progress
 from etcdpy.server.etcd_files.snapshot import buckets
@@ -42,8 +43,8 @@ class Backup:
             from_etcd = is_from_etcd(path)
             if until != THE_END:
                 raise InvalidSnapshot(
-                    f"--until and --until-revision need a folder of `snapshot follow`, but {path} is a file: leave"
-                    " them out to use its state"
+                    f"--history, --until and --until-revision need a folder of `snapshot follow`, but {path} is a file:"
+                    " leave them out to use its state"
                 )
             self._state = load_for_new_cluster(path, progress=progress)
         if self._state.v3.is_corrupt():

@@ -3,6 +3,8 @@
 The client polls. Each request makes a ReadIndex, and is authorized like `POST /snapshot`. So a response proves that the
 client has all earlier commits, and revoked rights end with the next request. A member remembers only where its clients
 were in the last seconds, so that a checkpoint doesn't drop the entries that they ask for next.
+
+Each verdict on a cursor has the id of the history in a header, which clients of earlier releases ignore.
 """
 
 from __future__ import annotations
@@ -19,6 +21,7 @@ from typing import Final, NamedTuple
 from cluster.codec import pack_value
 from cluster.committed_log import CommittedLog, Cursor, OtherHistory
 from cluster.errors import ClusterError, text_for_clients
+from cluster.members.cluster_version import Version, with_history
 from cluster.storage.snapshot_format import encoded
 from etcdpy.base.protocol.freshness import LINEARIZABLE
 from etcdpy.server.cluster_service import Node
@@ -38,6 +41,7 @@ from raft.messages import ConfState, Snapshot
 
 BASE_PATH: Final = "/snapshot/base"
 LOG_PATH: Final = "/snapshot/log"
+HISTORY_HEADER: Final = "X-Etcdpy-History"
 OTHER_HISTORY: Final = 409
 COMPACTED: Final = 410
 BATCH_ENTRIES: Final = 2000
@@ -112,9 +116,9 @@ class LogFeed:
         except (ClusterError, Unavailable) as failure:
             return http_error(503, text_for_clients(failure))
         except OtherHistory:
-            return http_error(OTHER_HISTORY, "the cluster has another history than the backup")
+            return self._verdict(OTHER_HISTORY, b"the cluster has another history than the backup")
         except Compacted:
-            return http_error(COMPACTED, "the member no longer has the next entries")
+            return self._verdict(COMPACTED, b"the member no longer has the next entries")
         if not self._log.applier.stamp_ns:
             return http_error(503, "the cluster has no first entry yet")
         if is_named(self._node.status.member_id, self._machine.v3.corrupt_members()):
@@ -128,7 +132,10 @@ class LogFeed:
         body = pack_value([self._log.cursor_at(index + len(rows)), self._head(), rows])
         self._sent_index, self._sent_at = index + len(rows), time.monotonic()
         self._sent.set()
-        return Response(200, "Content-Type: application/msgpack\r\n", body)
+        return self._verdict(200, body, "application/msgpack")
+
+    def _verdict(self, status: int, body: bytes, kind: str = "text/plain; charset=utf-8") -> Response:
+        return Response(status, f"Content-Type: {kind}\r\n{HISTORY_HEADER}: {self._log.applier.history:x}\r\n", body)
 
     def _head(self) -> Head:
         applier, revision = self._log.applier, self._machine.v3.store.revision
@@ -153,6 +160,7 @@ class LogFeed:
         except (Compacted, Unavailable) as error:
             raise ConnectionAbortedError(str(error)) from None
         self._polls.append((time.monotonic(), cursor))
-        of_applier = node.membership.pack(), self._log.applier.stamp_ns, node.cluster_version
+        version = with_history(Version.parse(node.cluster_version), self._log.applier.history)
+        of_applier = node.membership.pack(), self._log.applier.stamp_ns, version
         header = pack_value([*of_applier, cursor, head, node.status.member_id, self._machine.v3.corrupt_members()])
         return encoded(Snapshot(head.raft_index, head.term, ConfState(node.membership.voters)), header, state.dump())

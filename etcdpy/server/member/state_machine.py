@@ -87,6 +87,10 @@ class StateMachine:
         """The approximate memory of both stores."""
         return self.v2.store.bytes + self.v3.store.bytes
 
+    def count_keys(self) -> int:
+        """Those of both APIs, as `summarize` counts them. It reads the whole v2 store."""
+        return snapshot.summarize(self.v2.dump()).keys + len(self.v3.store.keys.living)
+
     def dump_bytes(self) -> int:
         """With the events of v2, and without most of what the objects of v3 cost in memory."""
         keys = self.v3.store.keys

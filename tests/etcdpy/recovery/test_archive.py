@@ -13,33 +13,34 @@ import sys
 import time
 import tracemalloc
 from pathlib import Path
-from unittest.mock import Mock
 
 import pytest
 
 from cluster.codec import Kind, Payload, pack_payload, pack_value, with_prefix
 from cluster.committed_log import Cursor
+from cluster.members.cluster_version import Version, with_history
 from cluster.members.membership import Membership
 from cluster.start.bootstrap import InitialCluster
 from cluster.state_machine import Position
 from cluster.storage.failures import DataCorrupt
 from cluster.storage.snapshot_format import encoded
-from etcdpy.recovery.archive.bases import read_base
 from etcdpy.recovery.archive.changes import list_changes
-from etcdpy.recovery.archive.feed import Batch, FeedError, SavedBase
+from etcdpy.recovery.archive.feed import Batch
 from etcdpy.recovery.archive.folder import Survey
-from etcdpy.recovery.archive.follow import Follower
 from etcdpy.recovery.archive.recovery import Until, load_archive, trusted_spans
 from etcdpy.recovery.archive.retention import prune
 from etcdpy.recovery.archive.segments import UNLABELLED, End, Label, Point, records
 from etcdpy.recovery.archive.timeline import log_files
 from etcdpy.recovery.archive.wall_clock import WallClock
 from etcdpy.recovery.archive.writer import Writer, create_segment
+from etcdpy.recovery.folder_claim import Claim, claimed
+from etcdpy.recovery.history_choice import HistoryNeeded
 from etcdpy.recovery.moments import SECOND, parse
 from etcdpy.recovery.restore import restore
 from etcdpy.recovery.revert.backup import Backup
+from etcdpy.recovery.save import CannotSave
 from etcdpy.recovery.snapshot_file import InvalidSnapshot, no_progress
-from etcdpy.server.member.log_feed import OTHER_HISTORY, Head
+from etcdpy.server.member.log_feed import Head
 from etcdpy.server.member.state_machine import StateMachine
 from etcdpy.server.v2.commands import Delete, Set, Sync
 from etcdpy.server.v2.store.store import Store
@@ -80,7 +81,7 @@ class Timeline:
         self.label, self.cluster, self.member = label, cluster, member
         self.fast, self.cluster_ahead = fast, AHEAD
         self.base()
-        self.writer = Writer(create_segment(self.path, 1, label, self.point), 3 * SECOND)
+        self.writer = Writer(Claim(folder), create_segment(Claim(folder), self.path, 1, label, self.point), 3 * SECOND)
 
     @property
     def point(self):
@@ -92,7 +93,8 @@ class Timeline:
         cursor, path, machine = self.point.cursor, self.path / f"{self.second}.base", machine or self.machine
         head = Head(machine.v3.store.revision, self.second, 1, cursor.stamp_ns, self.second * 10**9)
         new = [self.member, machine.v3.corrupt_members(), self.label, self.point.time] if self.member else []
-        header = pack_value([Membership(1).pack(), cursor.stamp_ns, "0.4.0", cursor, head, *new])
+        version = with_history(Version(0, 4), self.label.history)
+        header = pack_value([Membership(1).pack(), cursor.stamp_ns, version, cursor, head, *new])
         path.write_bytes(b"".join(encoded(Snapshot(self.second, 1, ConfState()), header, machine.dump())))
         return path
 
@@ -129,6 +131,12 @@ def report(folder, **until):
     lines = []
     restored(folder, lines.append, **until)
     return "\n".join(lines)
+
+
+def offered(folder, **until):
+    with pytest.raises(HistoryNeeded) as refusal:
+        restored(folder, **until)
+    return refusal.value.histories
 
 
 def second_of(folder, **until):
@@ -221,8 +229,8 @@ def test_each_damaged_or_missing_byte_of_a_finished_file_is_found(tmp_path):
         for rest in (b"", bytes([whole[offset] ^ 1]) + whole[offset + 1 :]):
             file.write_bytes(whole[:offset] + rest)
             assert file.name in Survey(tmp_path, verifies=True).damage[0]
-    file.write_bytes(whole.replace(b"archive 2", b"archive 3"))
-    with pytest.raises(InvalidSnapshot, match="format version 3"):
+    file.write_bytes(whole.replace(b"archive 3", b"archive 4"))
+    with pytest.raises(InvalidSnapshot, match="format version 4"):
         restored(tmp_path)
 
 
@@ -248,7 +256,7 @@ def test_a_torn_write_is_dropped_and_an_old_copy_of_the_open_file_is_ignored(tmp
     [file] = log_files(timeline.path)
     file.write_bytes(torn := file.read_bytes()[:-9] + rest)
     assert "state of 1970-01-01T00:00:02" in report(tmp_path)
-    timeline.writer, timeline.second = Writer(file, 3 * SECOND), 2
+    timeline.writer, timeline.second = Writer(Claim(tmp_path), file, 3 * SECOND), 2
     timeline.fill(3)
     file.write_bytes(torn)
     assert (second_of(tmp_path), Survey(tmp_path, verifies=True).damage) == (5, [])
@@ -256,7 +264,7 @@ def test_a_torn_write_is_dropped_and_an_old_copy_of_the_open_file_is_ignored(tmp
 
 def test_a_new_history_neither_hides_nor_displaces_the_old_one(tmp_path):
     old, new = Timeline(tmp_path).fill(2), Timeline(tmp_path, 50).fill(2)
-    with pytest.raises(InvalidSnapshot, match=f"several histories.*{old.path}, {new.path}"):
+    with pytest.raises(InvalidSnapshot, match=f"(?s)several histories.*{old.path.name}.*{new.path.name}"):
         restored(tmp_path, revision=2)
     prune(Survey(tmp_path, verifies=False), 6 * SECOND)
     assert (second_of(old.path, revision=2), second_of(new.path, revision=2)) == (2, 51)
@@ -281,8 +289,8 @@ def test_a_copy_without_the_newest_log_does_not_pass_an_old_history_off_as_the_e
     old, new = Timeline(tmp_path).fill(2), Timeline(tmp_path, 50).fill(2)
     for file in log_files(new.path):
         file.unlink()
-    assert pairs(restored(tmp_path)) == {}
-    assert "the end of the backup is lost" in report(tmp_path)
+    assert list(offered(tmp_path)) == [old.path.name, new.path.name]
+    assert "the end of the backup is lost" in report(tmp_path, history=new.path.name)
     (new.path / "50.base").unlink()
     with pytest.raises(InvalidSnapshot, match=f"the end of the backup is lost.*{new.path}"):
         restored(tmp_path)
@@ -430,154 +438,104 @@ def test_a_copy_tells_whether_the_backup_went_on(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("real", "drill"),
+    ("first", "later", "is_same"),
     [
-        pytest.param(UNLABELLED, {"second": 50, "number": 1}, id="one number in release 0.5"),
-        pytest.param(UNLABELLED, {"second": 3, "cluster": 2}, id="at one time in release 0.5"),
-        pytest.param(Label(1, 1), {"second": 50, "label": Label(2, 2, 9)}, id="another archive"),
-        pytest.param(Label(1, 1), {"second": 50}, id="another release"),
-        pytest.param(Label(1, 1), {"second": 50, "number": 2, "label": Label(1, 2, 9)}, id="another parent"),
-        pytest.param(Label(1, 1), {"second": 50, "number": 2, "label": Label(1, 2, 1, SECOND)}, id="from a copy"),
+        pytest.param(Label(1, 5), {"label": Label(2, 5)}, True, id="one id"),
+        pytest.param(Label(1, 5), {"label": Label(2, 6)}, False, id="only the id differs"),
+        pytest.param(Label(1, 5), {"label": Label(2, 6), "number": 1}, False, id="one number"),
+        pytest.param(Label(1, 5), {"label": Label(2)}, False, id="an id never vanishes"),
+        pytest.param(Label(1, 5), {"label": Label(2, 5, 9)}, False, id="a branch"),
+        pytest.param(Label(1, 5), {"label": Label(2, 5), "second": 3, "fast": 50}, False, id="an old copy"),
+        pytest.param(Label(1), {"label": Label(2, 5)}, True, id="an upgrade in the gap"),
+        pytest.param(UNLABELLED, {}, True, id="no id, and the log went on"),
+        pytest.param(UNLABELLED, {"machine": None}, False, id="no id, a lower revision"),
+        pytest.param(UNLABELLED, {"cluster": 2}, False, id="no id, another cluster"),
+        pytest.param(UNLABELLED, {"second": 3, "fast": 50}, False, id="no id, a lower index"),
     ],
 )
-def test_a_drill_in_the_place_of_the_real_backup_is_refused_with_both_names(tmp_path, real, drill):
-    one = Timeline(tmp_path, label=real, member=7).fill(5)
-    other = Timeline(tmp_path, member=7, **drill).fill(1)
-    for until in ({}, {"revision": 4}, {"time": 2 * SECOND}):
-        with pytest.raises(InvalidSnapshot, match=f"two histories.*{one.path}.*{other.path}"):
-            restored(tmp_path, **until)
+def test_a_gap_is_a_note_but_another_history_needs_a_choice(tmp_path, first, later, is_same):
+    one = Timeline(tmp_path, label=first, member=7).fill(5)
+    other = Timeline(tmp_path, **{"second": 50, "number": 2, "member": 8, "machine": one.machine} | later).fill(1)
+    assert [second_of(tmp_path, time=each.point.time) for each in (one, other)] == [6, other.second]
+    if is_same:
+        assert (second_of(tmp_path), "a gap" in report(tmp_path), "Warning" in report(tmp_path)) == (51, True, False)
+    else:
+        assert [second_of(tmp_path, history=name) for name in offered(tmp_path)] == [6, other.second]
+
+
+def test_without_an_id_a_restore_is_known_by_its_revision(tmp_path):
+    one = Timeline(tmp_path).fill(5)
+    one.machine.begin_again(0)
+    other = Timeline(tmp_path, 50, machine=one.machine).fill(1)
+    assert len(offered(tmp_path)) == 2
+    assert [second_of(tmp_path, revision=each) for each in (3, other.point.revision)] == [3, 51]
+
+
+def test_the_list_has_the_times_and_the_keys_of_both_apis(tmp_path):
+    Timeline(tmp_path, label=Label(1, 0xA), member=7).fill(1).add(Set("/v2", "", False, None, False))
+    Timeline(tmp_path, 50, label=Label(2, 0xB), member=7)
+    for until in ({}, {"history": ""}, {"history": "c"}, {"time": 20 * SECOND}, {"revision": 1}):
+        found = offered(tmp_path, **until)
+        assert re.search("00:00:01.* to .*00:00:03.*, 2 keys", found["000000000000000a"])
+        assert ", 0 keys" in found["000000000000000b"]
+
+
+def test_a_moment_at_which_a_drill_ran_beside_the_cluster_needs_a_choice(tmp_path):
+    real = Timeline(tmp_path, label=Label(1, 5), member=7).fill(20)
+    Timeline(tmp_path, 10, label=Label(2, 6), member=7).fill(4)
+    assert [second_of(tmp_path, time=one * SECOND) for one in (5, 18)] == [5, 18]
+    assert len(offered(tmp_path, time=12 * SECOND)) == len(offered(tmp_path, revision=12)) == 2
     with pytest.raises(InvalidSnapshot, match="two histories"):
         prune(Survey(tmp_path, verifies=False), SECOND)
-    assert (second_of(one.path), second_of(other.path)) == (6, other.second)
+    for file in log_files(real.path)[1:]:
+        file.unlink()
+    assert len(offered(tmp_path, time=12 * SECOND)) == 2, "this copy doesn't show when the real one ended"
 
 
-@pytest.mark.parametrize("number", [2, 3])
-def test_a_drill_that_continued_a_copy_does_not_hide_the_real_open_file(tmp_path, number):
-    """With 3, the drill has deleted its first timeline."""
+def test_a_history_goes_on_behind_another_one(tmp_path):
+    one = Timeline(tmp_path, label=Label(1, 5), member=7).fill(5)
+    Timeline(tmp_path, 20, label=Label(2, 6), member=8).fill(5)
+    Timeline(tmp_path, 50, label=Label(3, 5), member=7, machine=one.machine).fill(1)
+    assert [second_of(tmp_path, history=name) for name in offered(tmp_path, time=22 * SECOND)] == [51, 25]
+
+
+def test_a_drill_that_continued_a_copy_does_not_hide_the_real_open_file(tmp_path):
     (real := tmp_path / "real").mkdir()
-    one = Timeline(real, label=Label(1, 1), member=7).fill(1)
+    one = Timeline(real, label=Label(1, 5), member=7).fill(1)
     drill = shutil.copytree(real, tmp_path / "drill")
-    Writer(log_files(drill / one.path.name)[-1], 3 * SECOND).finish(End.CONTINUED)
-    Timeline(drill, 50, number=number, label=Label(1, number, number - 1, one.point.time), member=8).fill(1)
+    Writer(Claim(drill), log_files(drill / one.path.name)[-1], 3 * SECOND).finish(End.STOPPED)
+    Timeline(drill, 50, label=Label(2, 6), member=8).fill(1)
     one.fill(1)
     shutil.copytree(drill, real, dirs_exist_ok=True)
-    with pytest.raises(InvalidSnapshot, match="two histories"):
-        restored(real)
-    assert second_of(one.path) == 3
+    assert [second_of(real, history=name) for name in offered(real)] == [3, 51]
 
 
-def follow_another_cluster(folder, second, scratch):
-    """`follow` starts at this second, and finds a restored cluster."""
-    scratch.mkdir()
-    base = Timeline(scratch, second, cluster=2, member=8).fill(1).base()
-    header = read_base(base, verifies=True)
-    saved = SavedBase(base, header, Batch(header.cursor, header.head, [], second * SECOND, second * SECOND))
-    feed = Mock(_pieces=Mock(side_effect=FeedError("", "", OTHER_HISTORY)), save_base=lambda *_: saved)
-    Follower(folder, [feed], 12 * SECOND, str, no_progress)._advance()
-
-
-COPIES = {
-    "whole": lambda files: None,
-    "without the log": lambda files: [*map(Path.unlink, files)],
-    "with an empty last file": lambda files: files[-1].write_bytes(b""),
-}
-
-
-@pytest.mark.parametrize("copy", COPIES)
-@pytest.mark.parametrize("synced", ["*", "*.base"])
-def test_a_drill_that_follows_into_a_copy_is_noticed_when_the_real_files_arrive(tmp_path, copy, synced):
-    (real := tmp_path / "real").mkdir()
-    one = Timeline(real, label=Label(1, 1), member=7).fill(4)
-    copied = shutil.copytree(real, tmp_path / "drill") / one.path.name
-    COPIES[copy](log_files(copied))
-    follow_another_cluster(copied.parent, 8, tmp_path / "scratch")
-    one.fill(2).base()
-    if copy != "whole":
-        shutil.copytree(one.path, copied, dirs_exist_ok=True)
-        assert not Survey(copied.parent, verifies=False).mix, "a cluster that was lost at 7, and restored at 8"
-    one.fill(9).base()
-    for file in one.path.glob(synced):
-        shutil.copy(file, copied)
-    with pytest.raises(InvalidSnapshot, match="two histories"):
-        restored(copied.parent)
-
-
-@pytest.mark.parametrize(
-    ("real", "later", "is_in_doubt"),
-    [
-        pytest.param(UNLABELLED, {}, False, id="release 0.5, a gap"),
-        pytest.param(UNLABELLED, {"machine": None}, True, id="release 0.5, a lower revision"),
-        pytest.param(UNLABELLED, {"cluster": 2}, True, id="release 0.5, another cluster"),
-        pytest.param(UNLABELLED, {"second": 3, "fast": 50}, True, id="release 0.5, a new cluster with the same id"),
-        pytest.param(UNLABELLED, {"cluster": 2, "label": Label(1, 2, 0, 9 * SECOND)}, False, id="an upgraded follow"),
-        pytest.param(UNLABELLED, {"cluster": 2, "label": Label(1, 3, 2, 40 * SECOND), "number": 3}, True, id="no link"),
-        pytest.param(Label(1, 1), {"cluster": 2, "label": Label(1, 2, 1, 9 * SECOND)}, False, id="a restore"),
-        pytest.param(Label(1, 1), {"cluster": 2, "label": Label(1, 3, 2, 40 * SECOND), "number": 3}, True, id="a hole"),
-        pytest.param(
-            Label(1, 1), {"cluster": 2, "label": Label(1, 2, 1, 6 * SECOND)}, True, id="a base after the copy"
-        ),
-    ],
-)
-def test_a_later_history_that_may_be_a_drill_s_gets_a_warning(tmp_path, real, later, is_in_doubt):
-    """The log of the first timeline ends at second 6, and its last base is from second 9."""
-    one = Timeline(tmp_path, label=real, member=7).fill(5)
-    one.second = 9
-    one.base()
-    other = Timeline(tmp_path, **{"second": 50, "number": 2, "member": 8, "machine": one.machine} | later).fill(1)
-    status = []
-    trusted_spans(Survey(tmp_path, verifies=True), no_progress, status.append)
-    for text in (report(tmp_path), report(tmp_path, time=2 * SECOND), "\n".join(status)):
-        assert bool(re.search(f"Warning: .*{other.path}.*{one.path}.*drill", text)) == is_in_doubt, text
-        assert re.search(f"{other.path}.*{one.path}.*drill", text), "even after a gap, the cluster may be another one"
-
-
-@pytest.mark.parametrize(("real", "drill"), [(UNLABELLED, UNLABELLED), (Label(1, 1), Label(1, 2, 1, 6 * SECOND))])
-def test_a_drill_with_the_real_id_and_a_longer_log_is_known_by_its_revision(tmp_path, real, drill):
-    one = Timeline(tmp_path, label=real, member=7).fill(5)
-    one.second = 9
-    one.base()
-    one.machine.begin_again(0)
-    other = Timeline(tmp_path, 50, number=2, label=drill, member=7, machine=one.machine).fill(1)
-    assert re.search(f"Warning: .*{other.path}.*{one.path}.*drill", report(tmp_path))
-
-
-def test_a_history_between_two_parts_of_the_real_one_gets_a_warning(tmp_path):
-    one = Timeline(tmp_path, label=Label(1, 1), member=7).fill(5)
-    drill = Timeline(tmp_path, 20, number=2, label=Label(1, 2, 1, 6 * SECOND), cluster=2, member=8).fill(5)
-    Timeline(tmp_path, 50, number=3, label=Label(1, 3, 2, 25 * SECOND), member=7, machine=one.machine).fill(1)
-    assert re.search(f"Warning: .*{drill.path}.*{one.path}.*drill", report(tmp_path, time=22 * SECOND))
-
-
-def test_a_gap_in_a_new_history_casts_no_doubt_on_it(tmp_path):
-    """The new cluster has the same id. By the third timeline, its log and its revision have outgrown the first."""
-    Timeline(tmp_path, label=Label(1, 1), member=7).fill(5)
-    new = Timeline(tmp_path, 3, number=2, label=Label(1, 2, 1, 6 * SECOND), member=7, fast=10).fill(8)
-    Timeline(tmp_path, 50, number=3, label=Label(1, 3, 2, 21 * SECOND), member=7, machine=new.machine).fill(1)
-    assert "Warning" not in report(tmp_path)
-
-
-def test_a_later_base_of_an_idle_cluster_shows_that_it_went_on(tmp_path):
-    one = Timeline(tmp_path, label=Label(1, 1), member=7).fill(5)
-    one.fast = 3
-    one.base()
-    Timeline(tmp_path, 50, number=2, label=Label(1, 2, 1, 6 * SECOND), cluster=2, member=8).fill(1)
-    assert "Warning: nothing shows" in report(tmp_path)
-
-
-def test_a_cluster_that_is_lost_just_after_a_base_is_restored_without_a_warning(tmp_path):
-    (folder := tmp_path / "real").mkdir()
-    one = Timeline(folder, label=Label(1, 1), member=7).fill(4)
-    one.fast = 1
-    one.base()
-    follow_another_cluster(folder, 8, tmp_path / "scratch")
-    assert "Warning" not in report(folder)
-
-
-def test_the_clock_of_the_member_of_an_old_base_is_no_sign_of_a_mix(tmp_path):
+def test_the_clock_of_the_member_of_an_old_base_does_not_prolong_its_history(tmp_path):
     """A base of release 0.5 has only that time, which is 40 s ahead here."""
     Timeline(tmp_path, 50, number=1, fast=-40).fill(4)
-    Timeline(tmp_path, 20, number=2, label=Label(1, 2, 0, 14 * SECOND), cluster=2, member=8).fill(1)
-    assert (second_of(tmp_path), "Warning" in report(tmp_path)) == (21, False)
+    Timeline(tmp_path, 20, number=2, label=Label(2, 6), member=8).fill(1)
+    assert second_of(tmp_path, time=21 * SECOND) == 21
+
+
+@pytest.mark.parametrize("seconds", [1, 3], ids=["append", "next file"])
+def test_a_writer_that_pauses_just_before_its_write_cannot_harm_its_successor(tmp_path, monkeypatch, seconds):
+    monkeypatch.setattr("fcntl.flock", lambda *_: None)
+    monkeypatch.setattr("etcdpy.recovery.folder_claim.LISTEN_SECONDS", 0)
+    timeline = Timeline(tmp_path)
+    [file], late = log_files(timeline.path), timeline.point._replace(time=(1 + seconds) * SECOND)
+
+    def pass_and_be_replaced():
+        del old.verify
+        with claimed(tmp_path) as new:
+            timeline.writer = Writer(new, file, 3 * SECOND)
+            timeline.fill(2)
+
+    with claimed(tmp_path) as old:
+        paused, old.verify = Writer(old, file, 3 * SECOND), pass_and_be_replaced
+        with pytest.raises(CannotSave, match="in use by another"):  # noqa: PT012
+            paused.append(late, [])
+            paused.finish(End.STOPPED)
+    assert (second_of(tmp_path), Survey(tmp_path, verifies=True).damage) == (3, [])
 
 
 def test_a_time_that_the_clock_has_skipped_does_not_pass_for_a_time_without_changes(tmp_path):
