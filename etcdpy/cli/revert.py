@@ -15,9 +15,10 @@ from etcdpy.cli.clients import async_client_of
 from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.command import canonical
 from etcdpy.cli.etcdctl.connection import Target
+from etcdpy.cli.revert_space import NeededSpace
 from etcdpy.cli.reverting import Request
 from etcdpy.mirror.tree import is_within
-from etcdpy.recovery.revert import undo_file, v2
+from etcdpy.recovery.revert import space, undo_file, v2
 from etcdpy.recovery.revert.outcome import Outcome
 from etcdpy.recovery.revert.plan import Entry, plan_v2
 
@@ -67,7 +68,7 @@ def revert(
     past = _from_undo_file(request, source, root) if undo_file.is_undo_file(source) else _from_backup(request, root)
     present, lead = asyncio.run(_read(target, root, past))
     plan = plan_v2(_wanted(past, present, root, lead), present, time.time(), keep_new=keep_new)
-    if not reverting.confirm(plan, dry_run=dry_run, yes=yes):
+    if not reverting.confirm(plan, NeededSpace(target, space.added_by_v2(plan.changes)), dry_run=dry_run, yes=yes):
         return
     keys = [change.key for change in plan.changes]
     try:

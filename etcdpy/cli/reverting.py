@@ -17,6 +17,7 @@ import click
 
 from etcdpy.cli.connecting import given_connection_flags
 from etcdpy.cli.etcdctl.snapshot_terminal import progress_line
+from etcdpy.cli.revert_space import NeededSpace
 from etcdpy.cli.tree import printable
 from etcdpy.client import EtcdError, Member
 from etcdpy.client.v3 import Item
@@ -33,7 +34,8 @@ SMALL_CHANGES: Final = 128
 
 
 class Request(NamedTuple):
-    """The command line of a revert. `command` is its name, and `until` a time of `etcdpy.recovery.moments`."""
+    """The command line of a revert. `command` is its name, and `until` a time of `etcdpy.recovery.moments`. The empty
+    prefix stands for `--all`."""
 
     command: str
     prefixes: Sequence[str]
@@ -54,7 +56,7 @@ class Request(NamedTuple):
         flags = [word for flag, value in values.items() if value is not None for word in (flag, str(value))]
         flags += ["--keep-new"] * self.keep_new + given_connection_flags()
         has_dash = any(prefix.startswith("-") for prefix in self.prefixes)
-        words = [*flags, "--", *self.prefixes] if has_dash else [*self.prefixes, *flags]
+        words = [*flags, "--", *self.prefixes] if has_dash else [*(one or "--all" for one in self.prefixes), *flags]
         return " ".join(["etcdpyctl", self.command, *map(_quoted, words)])
 
 
@@ -128,8 +130,8 @@ def tell(text: str) -> None:
     click.echo(text, err=True)
 
 
-def confirm(plan: Plan[Any], *, dry_run: bool, yes: bool) -> bool:
-    """Prints the plan. Returns whether to write, and raises Abort if the user says no."""
+def confirm(plan: Plan[Any], space: NeededSpace, *, dry_run: bool, yes: bool, warning: str = "") -> bool:
+    """Prints the plan. Returns whether to write. Raises ClickException without space, and Abort if the user says no."""
     _print_some(map(_line, plan.changes), len(plan.changes), dry_run)
     _print_some(_left_out_lines(plan.left_out), len(plan.left_out), dry_run)
     actions = Counter(change.action for change in plan.changes)
@@ -142,9 +144,15 @@ def confirm(plan: Plan[Any], *, dry_run: bool, yes: bool) -> bool:
     click.echo(f"Keys: {', '.join(counts)}.")
     if not plan.changes:
         click.echo("There is nothing to change.")
+    space.preview()
+    if warning:
+        tell(warning)
     if dry_run or not plan.changes:
         return False
-    return yes or click.confirm(f"Make {_changes(len(plan.changes))}?", abort=True, err=True)
+    if not yes:
+        click.confirm(f"Make {_changes(len(plan.changes))}?", abort=True, err=True)
+        space.require()  # the store may have grown meanwhile
+    return True
 
 
 def _print_some(lines: Iterable[str], total: int, dry_run: bool) -> None:
@@ -200,9 +208,23 @@ def apply(request: Request, total: int, write: Callable[[Outcome], object], way_
     left_out = f", and left out {len(outcome.left_out)} more" if outcome.left_out else ""
     click.echo(f"Made {outcome.done} of {_changes(total)}{left_out}.")
     if outcome.done or reason:  # without a response, a write may have happened
+        click.echo(_where_it_leads(way_back, is_incomplete=bool(reason)))
         click.echo(f"To take the revert back, run:\n{way_back.line()}")
     if reason or outcome.failed:
         sys.exit(1)
+
+
+def _where_it_leads(way_back: Request, *, is_incomplete: bool) -> str:
+    """A revert keeps no state, so it can't know whether it continues an earlier run."""
+    revision = f", at revision {way_back.until_revision}" if way_back.until_revision else ""
+    lines = [
+        f"The command below leads to the state just before this run{revision}.",
+        "If this run continued an interrupted one, that state is half reverted: the first run printed the way back to"
+        " the first state.",
+    ]
+    if is_incomplete:
+        lines.append("So keep this command. That of the next run leads only to the present state.")
+    return "\n".join(lines)
 
 
 def _changes(number: int) -> str:

@@ -3,7 +3,6 @@
 import itertools
 import json
 import re
-import subprocess
 from urllib.error import HTTPError
 from urllib.parse import quote
 
@@ -11,9 +10,7 @@ import pytest
 
 from tests.support.cluster import eventually
 from tests.support.documentation import ROOT
-from tests.support.forking import ETCDPYCTL
-from tests.support.kubernetes import kubeadm_client_flags, kubeadm_cluster, kubernetes
-from tests.support.page import Page
+from tests.support.kubernetes import kubeadm_client_flags, kubeadm_cluster, kubernetes, revert_by_the_manual
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -117,13 +114,11 @@ def test_a_deleted_namespace_comes_back_with_the_command_of_the_manual(api, clus
     assert objects() == {}
     later = create(api, "/api/v1/namespaces/default/configmaps", "later")
 
-    command = Page("docs/operations.md", "Undo a mistake").example("/registry/").strip().replace("4710", revision)
+    api.stop_controllers()
     flags = [flag.replace("etcd-", "", 1).replace("file=", "-file=") for flag in kubeadm_client_flags(directory)]
-    line = (
-        f"{command.replace('etcdpyctl', ETCDPYCTL)} --yes --endpoints={','.join(cluster.endpoints)} {' '.join(flags)}"
-    )
     with api.open(f"/api/v1/namespaces/shop/secrets?watch=true&resourceVersion={later['resourceVersion']}") as watch:
-        subprocess.run(["bash", "-c", line], check=True)
+        revert_by_the_manual(revision, cluster.endpoints, *flags)
+        api.start_controllers()
         event = json.loads(watch.readline())
     assert (event["type"], event["object"]["metadata"]["name"]) == ("ADDED", "login")
     eventually(lambda: objects() == before and has_pods(2), "objects with their UIDs", 90)

@@ -12,6 +12,8 @@ import yaml
 
 from examples.kube.control_plane import ADVERTISED, ControlPlane
 from tests.support.cluster import Cluster, eventually, reserved_ports
+from tests.support.forking import ETCDPYCTL
+from tests.support.page import Page
 from tests.support.programs import program
 
 START_SECONDS = 90
@@ -58,11 +60,26 @@ def kubeadm_client_flags(directory):
     return [f"--etcd-{flag}={directory}/pki/{file}" for flag, file in files.items()]
 
 
+def revert_by_the_manual(revision, endpoints, *flags):
+    """Of the namespace `shop`."""
+    script = Page("docs/operations.md", "Undo a mistake").example("/registry/").strip().replace("4710", revision)
+    command = " ".join([ETCDPYCTL, f"--endpoints={','.join(endpoints)}", *flags])
+    subprocess.run(["bash", "-ec", f"{script.replace('etcdpyctl', command)} --yes"], check=True)
+
+
 class Kubernetes:
     def __init__(self, plane):
         self.plane = plane
+        self._controllers = contextlib.ExitStack()
         config = json.loads(plane.kubeconfig.read_text())
         self._cluster, self._token = config["clusters"][0]["cluster"], config["users"][0]["user"]["token"]
+
+    def start_controllers(self, *flags):
+        log = self.plane.kubeconfig.with_name("controllers.log")
+        self._controllers.enter_context(_running([*self.plane.controller_manager(), *flags], log))
+
+    def stop_controllers(self):
+        self._controllers.close()
 
     def kubectl(self, *arguments):
         return subprocess.run(self.plane.kubectl(*arguments), check=True, capture_output=True, text=True).stdout
@@ -97,9 +114,11 @@ def kubernetes(directory, endpoints, *flags, controllers=True):
             return "Serving securely" in (directory / "api.log").read_text() and plane.is_ready()
 
         eventually(is_ready, "API server", START_SECONDS)
+        api = Kubernetes(plane)
+        running.callback(api.stop_controllers)
         if controllers:
-            running.enter_context(_running(plane.controller_manager(), directory / "controllers.log"))
-        yield Kubernetes(plane)
+            api.start_controllers()
+        yield api
 
 
 @contextlib.contextmanager

@@ -88,6 +88,15 @@ class OnAnyServer:
         etcdpyctl(f"v3 revert /app/ --until-revision {then} --yes --keep-new")
         assert (etcd.get("/app/new").text, etcd.get("/app/changed").value) == ("later", b"\xff\0")
 
+    def test_each_key_of_kubernetes_gets_a_revision_of_its_own_and_the_preview_warns(self, etcd):
+        for key in ("/a", "/b", "/registry/pods/a", "/registry/pods/b", "/y", "/z"):
+            then = etcd.put(key, "old")
+        etcd.delete_prefix("/")
+        last = etcd.put("/registry/pods/c", "new")
+        assert "Stop the controller manager" in etcdpyctl(f"v3 revert / --until-revision {then} --dry-run").errors
+        assert etcdpyctl(f"v3 revert / --until-revision {then} --yes").code == 0
+        assert [item.mod_revision - last for item in etcd.get_prefix("/")] == [1, 1, 2, 3, 5, 5]
+
     def test_keys_that_were_changed_since_the_preview_stay(self, etcd):
         for key in ("/app/a", "/app/b", "/app/c"):
             then = etcd.put(key, "old")

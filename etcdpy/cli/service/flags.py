@@ -57,6 +57,14 @@ def read_place(text: str) -> Place:
     return Place(read_address(host), port.number, port.protocol or "tcp")
 
 
+def _refuse_empty(context: click.Context, flag: click.Parameter, text: str | None) -> str | None:
+    """An unset variable must not widen a removal from one directory to all the usual ones."""
+    if text == "":
+        raise click.BadParameter("'' is empty: name a directory, or leave the flag out")
+    return text
+
+
+one_prefix = click.option("--prefix", metavar="KEY", callback=_refuse_empty, help="Only in this directory of services.")
 prefix = click.option("--prefix", metavar="KEY", help="The directory of the services, if it isn't a usual one.")
 
 

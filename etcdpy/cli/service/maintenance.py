@@ -12,7 +12,7 @@ import click
 from etcdpy.cli.clients import client_of
 from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.connection import Target
-from etcdpy.cli.service.flags import domain, prefix
+from etcdpy.cli.service.flags import domain, one_prefix
 from etcdpy.client import Client, EtcdError, KeyNotFound, NotADirectory, NoV2Api, PermissionDenied, Unavailable
 from etcdpy.client.derived import v3_client_like
 from etcdpy.registry.formats import DEFAULT_PREFIXES, V3_FORMATS, key_of
@@ -25,7 +25,7 @@ from etcdpy.registry.v3.marks import has_v3_entry, set_v3_reason
 @click.argument("name")
 @click.argument("id", required=False)
 @click.option("--reason", default="", metavar="TEXT", help="Shown with the disabled instances.")
-@prefix
+@one_prefix
 @domain
 @connects
 def disable(target: Target, name: str, id: str | None, reason: str, prefix: str | None, domain: str | None) -> None:
@@ -46,7 +46,7 @@ def disable(target: Target, name: str, id: str | None, reason: str, prefix: str 
 @click.command()
 @click.argument("name")
 @click.argument("id", required=False)
-@prefix
+@one_prefix
 @domain
 @connects
 def enable(target: Target, name: str, id: str | None, prefix: str | None, domain: str | None) -> None:

@@ -9,7 +9,7 @@ import click
 from etcdpy.cli.clients import client_of
 from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.connection import Target
-from etcdpy.cli.service.flags import Place, describes_entry, prefix, read_place
+from etcdpy.cli.service.flags import Place, describes_entry, one_prefix, read_place
 from etcdpy.cli.service.output import address_of
 from etcdpy.client import KeyNotFound, PermissionDenied
 from etcdpy.registry import Instance
@@ -48,7 +48,7 @@ def register(
 @click.command()
 @click.argument("name")
 @click.argument("id")
-@prefix
+@one_prefix
 @connects
 def deregister(target: Target, name: str, id: str, prefix: str | None) -> None:
     """Remove the entry with the id ID from the service NAME."""

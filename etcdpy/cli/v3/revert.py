@@ -7,21 +7,28 @@ import os
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import click
 
 from etcdpy.cli import reverting
 from etcdpy.cli.clients import async_v3_client_of
 from etcdpy.cli.etcdctl.connection import Target
+from etcdpy.cli.revert_space import NeededSpace
 from etcdpy.cli.reverting import Request
 from etcdpy.cli.v3.flags import NUMBER, GoCommand, connects_v3
 from etcdpy.client import HistoryCleared, InvalidRequest
 from etcdpy.client.v3 import AsyncClient, Item
 from etcdpy.recovery import moments
-from etcdpy.recovery.revert import v3
+from etcdpy.recovery.revert import space, v3
 from etcdpy.recovery.revert.outcome import Outcome
 from etcdpy.recovery.revert.plan import Plan, needed_leases, plan_v3
+
+STOP_THE_CONTROLLERS: Final = (
+    "Warning: these are keys of Kubernetes. Stop the controller manager (each kube-controller-manager) first, and start"
+    " it after the revert. The objects return one by one, so its garbage collector would delete those whose owner it"
+    " knows as deleted, and its controllers would replace those that are still missing."
+)
 
 
 class _Past(NamedTuple):
@@ -33,13 +40,15 @@ class _Past(NamedTuple):
 
 
 @click.command(cls=GoCommand)
-@click.argument("prefixes", nargs=-1, required=True, metavar="PREFIX...")
+@click.argument("prefixes", nargs=-1, metavar="PREFIX...")
+@click.option("--all", "whole_store", is_flag=True, help="Revert the whole store, in place of a PREFIX.")
 @click.option("--until-revision", type=NUMBER, help="A revision in the store's history, or in the folder.")
 @reverting.flags
 @connects_v3
 def revert(
     target: Target,
     prefixes: Sequence[str],
+    whole_store: bool,
     until_revision: int | None,
     source: Path | None,
     until: tuple[str, int] | None,
@@ -59,11 +68,15 @@ def revert(
     etcdpyctl v3 revert /app/ --until '10m ago' --from /backup
     etcdpyctl v3 revert /app/ --from monday.db
     """
+    prefixes = _validated_prefixes(prefixes, whole_store=whole_store)
     request = Request("v3 revert", prefixes, source, until[1] if until else None, until_revision, keep_new, history)
     _validate(request, until[0] if until else "")
     reverting.require_terminal(dry_run=dry_run, yes=yes)
     plan, granted_ttls = asyncio.run(_plan(target, request, _from_backup(request) if source else None))
-    if not reverting.confirm(plan, dry_run=dry_run, yes=yes):
+    added = space.added_by_v3(plan.changes, from_history=source is None)
+    needed = NeededSpace(target, added, None if source else until_revision)
+    warning = STOP_THE_CONTROLLERS if any(map(v3.is_of_kubernetes, plan.changes)) else ""
+    if not reverting.confirm(plan, needed, dry_run=dry_run, yes=yes, warning=warning):
         return
 
     async def write(outcome: Outcome) -> None:
@@ -72,6 +85,15 @@ def revert(
 
     way_back = Request("v3 revert", prefixes, until_revision=asyncio.run(_revision(target, prefixes[0])))
     reverting.apply(request, len(plan.changes), lambda outcome: asyncio.run(write(outcome)), way_back)
+
+
+def _validated_prefixes(prefixes: Sequence[str], *, whole_store: bool) -> Sequence[str]:
+    """An unset variable in a script must not mean all keys."""
+    if "" in prefixes:
+        raise click.UsageError("PREFIX is empty: for the whole store, write --all in its place")
+    if bool(prefixes) == whole_store:
+        raise click.UsageError("give either a PREFIX, or --all for the whole store")
+    return prefixes or [""]
 
 
 def _validate(request: Request, until_text: str) -> None:
@@ -89,7 +111,7 @@ def _validate(request: Request, until_text: str) -> None:
         raise click.UsageError("give --until-revision for the store's own history, or --from for a backup")
     for word in request.prefixes if until_text and len(request.prefixes) > 1 else ():
         with suppress(ValueError):  # without quotes, `--until 2026-12-27 15:03` would mean midnight
-            moments.parse(f"{until_text} {word or '?'}", moments.now())
+            moments.parse(f"{until_text} {word}", moments.now())
             raise click.UsageError(f"{word!r} looks like a part of the time: write --until '{until_text} {word}'")
 
 

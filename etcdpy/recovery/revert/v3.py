@@ -5,6 +5,9 @@ doubt has the same cure: read its keys again, and send those that are still as i
 failed comparison and a response that was lost with the leader.
 
 No request tells the server's limits. So the first transaction assumes the defaults, and each refusal halves them.
+
+Kubernetes resumes a broken watch after the last revision that it has seen, and would miss that revision's other keys.
+So each of its keys gets a transaction, and with it a revision, of its own.
 """
 
 from __future__ import annotations
@@ -23,6 +26,7 @@ from etcdpy.recovery.revert.plan import LEASE_IS_GONE, Change, same_item
 
 Batch: TypeAlias = list[Change[Item]]
 
+KUBERNETES_PREFIX: Final = "/registry/"
 MAX_OPERATIONS: Final = 128
 MAX_BYTES: Final = 1536 << 10
 """The defaults of `--max-txn-ops` and `--max-request-bytes`."""
@@ -97,6 +101,8 @@ class Writer:
         batch = [waiting.popleft()]
         size = _size(batch[0])
         while waiting and len(batch) < self._max_operations and (size := size + _size(waiting[0])) <= self._max_bytes:
+            if is_of_kubernetes(batch[0]) or is_of_kubernetes(waiting[0]):
+                break
             batch.append(waiting.popleft())
         return batch
 
@@ -175,6 +181,10 @@ class Writer:
         else:
             for change in batch:
                 self._outcome.fail(change.key, f"you may not write it, or another key of lease {_lease(change):x}")
+
+
+def is_of_kubernetes(change: Change[Item]) -> bool:
+    return change.key.startswith(KUBERNETES_PREFIX)
 
 
 def _revision(item: Item | None) -> int:

@@ -1,5 +1,6 @@
 """`etcdpyctl v3 revert` and `etcdpyctl revert` on real members."""
 
+import re
 import shlex
 import sys
 import time
@@ -11,7 +12,10 @@ import pytest
 from etcdpy.client import UnknownOutcome, v3
 from etcdpy.mirror.tree import walk
 from etcdpy.recovery.moments import show
+from etcdpy.recovery.revert import space
 from etcdpy.recovery.revert.outcome import Outcome
+from etcdpy.server.v2.store.store import NODE_BYTES
+from etcdpy.server.v3.store.keyspace import KEY_BYTES, VERSION_BYTES
 from tests.support.cluster import Cluster, eventually
 from tests.support.etcdctl import etcdpyctl
 from tests.support.follow import Follow
@@ -44,7 +48,7 @@ def after_first_write(act):
 
 
 class TestV3(OnAnyServer):
-    @pytest.mark.parametrize("prefix", ["", "-x", "it's $(a) `b` *", "\udcff\x1b[2J%\\", "a\n"])
+    @pytest.mark.parametrize("prefix", ["-x", "it's $(a) `b` *", "\udcff\x1b[2J%\\", "a\n"])
     def test_any_prefix_stays_text_in_the_terminal_and_in_the_way_back(self, etcd, prefix):
         then = etcd.put(f"{prefix}\udcfe\a", "old")
         etcd.put(f"{prefix}\udcfe\a", "new")
@@ -65,11 +69,14 @@ class TestV3(OnAnyServer):
                 terminal.press(answer)
                 assert (terminal.wait(), etcd.count("/app/")) == (1 - count, count)
 
-    def test_the_empty_prefix_means_all_keys_of_a_backup(self, etcd):
+    def test_the_flag_all_means_all_keys_of_a_backup(self, etcd):
         etcd.put(b"\xff", "old")
         save()
         etcd.put(b"\xff", "new")
-        assert (etcdpyctl("v3 revert '' --from db --yes").code, etcd.get(b"\xff").text) == (0, "old")
+        done = etcdpyctl("v3 revert --all --from db --yes")
+        assert (done.code, etcd.get(b"\xff").text) == (0, "old")
+        run_last_line(done.output)
+        assert etcd.get(b"\xff").text == "new"
 
     def test_after_an_interruption_the_printed_command_does_the_rest(self, etcd):
         def interrupt():
@@ -80,7 +87,9 @@ class TestV3(OnAnyServer):
         with after_first_write(interrupt):
             done = etcdpyctl(f"v3 revert /app/0 /app/ --until-revision {then} --yes")
         assert (done.code, etcd.count(""), "and 100 more" in done.output) == (1, 128, True)
-        assert "172 to create" in run_last_line(done.errors).output
+        second = run_last_line(done.errors).output
+        assert ("172 to create" in second, "keep this command" in done.output) == (True, True)
+        assert re.search(f"before this run, at revision {then + 2}.\n.*half reverted: the first run", second)
         assert contents(etcd) == expected
         run_last_line(done.output)
         assert contents(etcd) == {}
@@ -122,6 +131,11 @@ def losing_first_response(owner, name):
         ("revert /a --yes --from text", 1, "not a snapshot"),
         ("revert /a --yes --until '1m ago'", 2, "--from"),
         ("revert '' --yes --from .", 2, "empty"),
+        ("v3 revert '' --yes --until-revision 1", 2, "--all"),
+        ("v3 revert /a '' --yes --until-revision 1", 2, "empty"),
+        ("v3 revert --yes --until-revision 1", 2, "--all"),
+        ("v3 revert /a --all --yes --until-revision 1", 2, "either"),
+        ("v3 revert /a --history 1 --yes --until-revision 1", 2, "--from"),
     ],
 )
 def test_a_wrong_command_line_is_explained(etcd, line, code, text):
@@ -135,6 +149,47 @@ def test_the_advice_for_a_copy_of_etcds_database_names_the_command_that_has_the_
     Path("db").write_bytes(Path("db").read_bytes()[:-32])
     done = etcdpyctl("v3 revert /a --yes --from db")
     assert (done.code, "--skip-hash-check with `snapshot restore`" in done.errors) == (1, True)
+
+
+def test_no_command_takes_an_empty_argument_for_everything(etcd, cluster):
+    assert etcdpyctl("service register web 127.0.0.1:80 --id one").code == 0
+    lines = [
+        *("rm -r ''", "rmdir ''", "set '' x", "setdir ''", "updatedir '' --ttl 1", "v3 del ''", "v3 del '' z"),
+        *("v3 compact ''", "user remove ''", "role remove ''", "member remove ''", "member rebuild --data-dir ''"),
+        *("service deregister '' ''", "service deregister web ''", "service deregister web one --prefix ''"),
+        *("service disable ''", "service disable web ''", "service disable web --prefix ''", "service enable web ''"),
+        *("snapshot save ''", "snapshot follow ''", "snapshot restore ''", "import ''"),
+    ]
+    with cluster.client_v3() as other:
+        other.put("/app/a", "1")
+        before = tree(etcd, "/"), contents(other)
+        assert [line for line in lines if etcdpyctl(line).code == 0] == []
+        assert (tree(etcd, "/"), contents(other)) == before
+
+
+def test_a_revert_that_cannot_fit_writes_nothing_and_its_cures_work(monkeypatch):
+    assert (space.KEY_BYTES, space.VERSION_BYTES, space.NODE_BYTES) == (KEY_BYTES, VERSION_BYTES, NODE_BYTES)
+    with Cluster(1, flags=["--quota-backend-bytes=2000000"]) as cluster, cluster.client() as v2:
+        monkeypatch.setenv("ETCDCTL_ENDPOINTS", cluster.endpoints[0])
+        v2.set("/app/large", "x" * 900_000)
+        save()
+        v2.delete("/app/large")
+        with cluster.client_v3() as etcd:
+            line = f"v3 revert /app/ --until-revision {fill(etcd, 120, bytes(10_000))}"
+            etcd.delete_prefix("/app/")
+            with patch.object(v3.Client, "call", side_effect=UnknownOutcome("so the metrics must tell")):
+                assert "% of the quota" in etcdpyctl(f"{line} --dry-run").errors
+            for words in ("revert /app --from db", line):
+                refused = etcdpyctl(f"{words} --yes")
+                assert (refused.code, "nothing was changed" in refused.errors) == (1, True)
+            etcd.put("/other", "still writes")
+            assert (etcd.count("/app/"), v2.ls("/app")) == (0, [])
+        cluster.members[0].command.append(re.search(r"--quota-backend-bytes=\d+", refused.errors)[0])
+        cluster.members[0].restart()
+        late = after_preview(line, lambda: v2.set("/meanwhile", "x" * 900_000))
+        assert ("80 % of the quota" in late.output, "nothing was changed" in late.errors) == (True, True)
+        v2.delete("/meanwhile")
+        assert "Made 120 of 120" in etcdpyctl(f"{line} --yes").output
 
 
 def tree(etcd, key="/app"):

@@ -1,0 +1,81 @@
+"""Finds out before the first write whether a revert fits into the store's quota.
+
+A revert adds versions, and frees none. For example, a prefix that fills 60 % of the quota still does so after its
+deletion, and its return would need 120 %. The revert would stop halfway, and the alarm NOSPACE would stop all writers.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from etcdpy.client import Client, EtcdError
+from etcdpy.client.derived import v3_client_like
+from etcdpy.client.http import Request
+from etcdpy.client.v3 import Item
+from etcdpy.recovery.revert.plan import Change, Entry
+
+KEY_BYTES: Final = 130
+VERSION_BYTES: Final = 170
+NODE_BYTES: Final = 240
+"""What the stores count besides names and values. A client may lack the server's packages, so a test compares them."""
+FULLEST_PERCENT: Final = 99
+"""The rest is for the other writers."""
+COMFORTABLE_PERCENT: Final = 80
+
+_METRICS: Final = ("etcd_mvcc_db_total_size_in_bytes", "etcd_server_quota_backend_bytes")
+
+
+class Usage(NamedTuple):
+    """One member's `dbSize` and quota."""
+
+    used: int
+    quota: int
+
+    def percent_with(self, added: int) -> float:
+        return 100 * (self.used + added) / self.quota
+
+    def quota_for(self, added: int) -> int:
+        return (self.used + added) * 100 // COMFORTABLE_PERCENT
+
+
+def added_by_v3(changes: list[Change[Item]], *, from_history: bool) -> int:
+    """0 if all are deletions, which a full store accepts, too. A key in the store's history is counted already."""
+    puts = [(present, wanted) for _, present, wanted in changes if wanted is not None]
+    added = VERSION_BYTES * len(changes) + sum(len(wanted.value) for _, wanted in puts)
+    if not from_history:
+        added += sum(KEY_BYTES + _length(wanted.key) for present, wanted in puts if present is None)
+    return added if puts else 0
+
+
+def added_by_v2(changes: Iterable[Change[Entry]]) -> int:
+    """At the fullest moment: deletions come first, but a value may shrink last."""
+    added = 0
+    for key, present, wanted in changes:
+        growth = _node_bytes(key, wanted) - _node_bytes(key, present)
+        added += growth if wanted is None else max(growth, 0)
+    return max(added, 0)
+
+
+def read_usage(member: Client) -> Usage | None:
+    """None if it has no quota, or doesn't tell. The status may need more rights, and lacks the quota in etcd 3.5."""
+    with suppress(EtcdError), v3_client_like(member) as v3:
+        status = v3.call("Maintenance.Status")
+        if status.get("dbSizeQuota", 0) > 0:
+            return Usage(status["dbSize"], status["dbSizeQuota"])
+    with suppress(EtcdError):
+        text = member.run(member.session.ask(Request("GET", "/metrics"))).text()
+        used, quota = (re.search(rf"^{name} (\d\S*)$", text, re.MULTILINE) for name in _METRICS)
+        if used and quota and float(quota[1]):
+            return Usage(int(float(used[1])), int(float(quota[1])))
+    return None
+
+
+def _node_bytes(key: str, entry: Entry | None) -> int:
+    return 0 if entry is None else NODE_BYTES + _length(key.rpartition("/")[2]) + _length(entry.value or "")
+
+
+def _length(text: str) -> int:
+    return len(text.encode(errors="surrogateescape"))
