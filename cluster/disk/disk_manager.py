@@ -27,6 +27,9 @@ log = get_logger(__name__)
 
 LOOK_SECONDS: Final = 0.5
 
+OFFER_SECONDS: Final = 15.0
+"""A snapshot that the leader has not offered again for so long is no longer needed."""
+
 LAST_SECONDS: Final = 3.0
 """The checkpoint at a stop is given up after this time."""
 
@@ -84,6 +87,7 @@ class DiskManager:
         self._waiting: list[Done] = []  # for a checkpoint that has not begun
         self._served: list[Done] = []  # by the one that runs
         self._is_stopping = False
+        self._incoming_bytes, self._offered_at, self._is_receiving = 0, 0.0, False
         self._look_at = 0.0
         self._planned_free = storage.free
         self._plan_at_commands: float = 0
@@ -104,10 +108,26 @@ class DiskManager:
         """Call this if a peer has not taken the snapshot."""
         self._suspect_index = self._storage.last_snapshot.index
 
+    def admit_snapshot(self, size: int) -> int:
+        """See `cluster.transport.snapshots.SnapshotRoom`."""
+        self._incoming_bytes, self._offered_at = size, self._runtime.monotonic()
+        missing = disk_plan.missing_bytes(self._update())
+        self._is_receiving = not missing
+        return missing
+
+    def snapshot_ended(self, *, lacked_space: bool) -> None:
+        self._is_receiving, self._offered_at = False, self._runtime.monotonic()
+        if lacked_space:
+            self._history = disk_plan.after_overflow(self._history)
+        else:
+            self._incoming_bytes = 0
+
     def tick(self) -> None:
         """Raises StorageFailed if the member must stop."""
         storage, now = self._storage, self._runtime.monotonic()
         storage.raise_failure()
+        if now >= self._offered_at + OFFER_SECONDS and not self._is_receiving:
+            self._incoming_bytes = 0
         if now >= self._look_at:
             self._look_at = now + LOOK_SECONDS
             storage.look_soon()
@@ -174,6 +194,8 @@ class DiskManager:
             is_stopping=self._is_stopping,
             voters=self._membership.voters,
             full_peers=self._full_peers(),
+            incoming_bytes=self._incoming_bytes,
+            is_receiving=self._is_receiving,
         )
 
     def _note_damage(self) -> None:
@@ -199,7 +221,7 @@ class DiskManager:
     # The running step
 
     def _begin(self, step: Step, facts: Facts) -> None:
-        self._executor.begin(step, facts.space.next, self._written, self._ended)
+        self._executor.begin(step, max(facts.space.next, facts.incoming_bytes), self._written, self._ended)
         self._running = Running(step, facts)
         if _is_checkpoint(step):
             self._served, self._waiting = self._waiting, []
@@ -264,7 +286,11 @@ def _is_checkpoint(step: Step) -> bool:
 
 
 def _log_change(old: DiskStatus, new: DiskStatus, space: Space) -> None:
-    """A full disk gets one line, also if its reason changes."""
+    """A full disk gets one line, also if its reason changes, and one for a snapshot that it has no room for."""
+    if new.missing_bytes and not old.missing_bytes:
+        sizes = {"missing_bytes": new.missing_bytes, "free_bytes": space.free.snapshots}
+        log.error("disk full: the leader's snapshot does not fit, so enlarge the volume", extra={"fields": sizes})
+        return
     if new.reason is old.reason or (old.is_full and new.is_full):
         return
     if old.is_full:

@@ -150,6 +150,13 @@ class Facts(NamedTuple):
     # The other members
     voters: tuple[int, ...] = ()
     full_peers: frozenset[int] = frozenset()
+    incoming_bytes: int = 0  # of the snapshot that the leader offers
+    is_receiving: bool = False  # then that snapshot takes a part of its space already
+
+
+def missing_bytes(facts: Facts) -> int:
+    """For the leader's snapshot. The member waits meanwhile: each attempt would fill the volume, and fail."""
+    return facts.space.lacks_for(facts.incoming_bytes) if facts.incoming_bytes and not facts.is_receiving else 0
 
 
 def first_history(member_id: int, conf_state: ConfState, snapshot_count: int) -> History:
@@ -201,7 +208,7 @@ def _needs_last_checkpoint(facts: Facts) -> bool:
 def _keep_after_deletion(facts: Facts) -> Keep | None:
     """None if no deletion is due. The second newest snapshot goes last, because a start can fall back on it."""
     deleted = facts.history.deleted
-    if not facts.space.is_short:
+    if not (facts.space.is_short or missing_bytes(facts)):
         return None
     if deleted is None or deleted[0] != facts.snapshot_index:
         return WITH_FALLBACK
@@ -213,7 +220,7 @@ def _needs_probe(facts: Facts) -> bool:
     if facts.now < facts.history.probe_at:
         return False
     has_failed = facts.history.has_overestimated or (facts.is_wal_full and not facts.space.is_exhausted)
-    return has_failed or (facts.is_space_corrected and facts.space.is_full)
+    return has_failed or (facts.is_space_corrected and (facts.space.is_full or missing_bytes(facts) > 0))
 
 
 def _checkpoint_reason(facts: Facts) -> str:
@@ -224,9 +231,14 @@ def _checkpoint_reason(facts: Facts) -> str:
         if facts.damage:
             return "damage"
         has_changed = facts.applied_index > facts.history.checkpoint_index
-        if has_changed and (facts.space.wants_checkpoint or _is_last_resort_due(facts)):
+        if has_changed and (facts.space.wants_checkpoint or _makes_way_for_leader(facts) or _is_last_resort_due(facts)):
             return "space"
     return "request" if facts.is_asked else ""
+
+
+def _makes_way_for_leader(facts: Facts) -> bool:
+    space = facts.space
+    return space.fits and 0 < missing_bytes(facts) <= space.snapshot + space.log - space.next
 
 
 def _is_last_resort_due(facts: Facts) -> bool:
@@ -245,7 +257,7 @@ def _keep_after_checkpoint(facts: Facts) -> Keep:
     """Who has asked for more files than usual keeps them while there is room. A clean stop keeps the usual ones, too,
     so that a bad bit in its snapshot loses nothing."""
     wanted, usual = facts.keep, Keep()
-    if facts.space.is_short:
+    if facts.space.is_short or missing_bytes(facts):
         return ONLY_NEWEST
     if facts.is_stopping and not facts.damage:
         return wanted
@@ -295,7 +307,7 @@ def reserve_bytes(facts: Facts) -> int:
     wanted = max(min(space.snapshot + space.log, space.next + 2 * MIN_RESERVE_BYTES, MAX_RESERVE_BYTES), held)
     if wanted < MIN_RESERVE_BYTES or facts.is_space_corrected or facts.is_wal_full or facts.damage:
         return 0
-    left = Free(space.free.log + held - wanted, space.free.snapshots + held - wanted)
+    left = Free(space.free.log + held - wanted, space.free.snapshots + held - wanted - facts.incoming_bytes)
     return 0 if space._replace(free=left).is_short else wanted
 
 
@@ -303,11 +315,17 @@ def reserve_bytes(facts: Facts) -> int:
 
 
 def status_of(facts: Facts) -> DiskStatus:
-    return DiskStatus(_refusal_reason(facts), facts.is_wal_full, facts.damage, facts.full_peers, _log_limit(facts))
+    reason, missing = _refusal_reason(facts), _reported_shortage(facts)
+    return DiskStatus(reason, facts.is_wal_full, facts.damage, facts.full_peers, _log_limit(facts), missing)
+
+
+def _reported_shortage(facts: Facts) -> int:
+    """0 while the member may still make the room by itself."""
+    return missing_bytes(facts) if facts.was_full or not (facts.running or facts.reserved_bytes) else 0
 
 
 def _refusal_reason(facts: Facts) -> Reason | None:
-    if _is_space_low(facts):
+    if _is_space_low(facts) or _reported_shortage(facts):
         return Reason.WRITE_FAILED if facts.is_space_corrected else Reason.LOW_SPACE
     if facts.is_wal_full:
         return Reason.WRITE_FAILED
@@ -383,6 +401,11 @@ def _after_checkpoint(history: History, step: Snapshot, outcome: Outcome, began:
 def after_new_damage(history: History) -> History:
     """The repair begins at once, whatever checkpoints have failed before."""
     return history._replace(failures=0, retry_at=0.0)
+
+
+def after_overflow(history: History) -> History:
+    """The leader's snapshot has run out of space, although it seemed to fit."""
+    return history._replace(has_overestimated=True)
 
 
 def while_not_full(history: History) -> History:

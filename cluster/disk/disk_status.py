@@ -14,7 +14,7 @@ class Reason(Enum):
     """Why commands that add data are refused."""
 
     LOW_SPACE = auto()
-    """The free space is needed for deletions, and for the checkpoint after them."""
+    """The free space is needed for deletions, and for the checkpoint after them. Or the leader's snapshot does."""
 
     WRITE_FAILED = auto()
     """A write has failed for lack of space, although the volume reports free bytes."""
@@ -31,13 +31,20 @@ class DiskStatus(NamedTuple):
     """Without a `reason`, all commands are accepted. With `refuses_all`, not even deletions are: the WAL is full.
 
     `damage` describes a file that is not replaced yet. `full_peers` are the other members that refuse because of their
-    own disks. With a `log_limit`, new entries wait while the storage's `appended_bytes` are not below it."""
+    own disks. With a `log_limit`, new entries wait while the storage's `appended_bytes` are not below it.
+    `missing_bytes` must be freed before this member can take the snapshot that it needs from the leader."""
 
     reason: Reason | None = None
     refuses_all: bool = False
     damage: str | None = None
     full_peers: frozenset[int] = frozenset()
     log_limit: int | None = None
+    missing_bytes: int = 0
+
+    @property
+    def shortage(self) -> str:
+        """To append to the text of a full disk."""
+        return f": {self.missing_bytes} bytes are missing for the leader's snapshot" if self.missing_bytes else ""
 
     @property
     def lacks_space(self) -> bool:

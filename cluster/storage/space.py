@@ -66,6 +66,10 @@ class Space(NamedTuple):
         """Whether the log can't even go on until old files are deleted."""
         return self.free.log < wal.ROOM_AHEAD_BYTES
 
+    def lacks_for(self, incoming: int) -> int:
+        """The bytes that are missing for a snapshot from the leader, and for the new log file after it."""
+        return max(incoming + wal.ROOM_AHEAD_BYTES - self.free.snapshots, 0)
+
     def log_allowance(self, written: int) -> int:
         """By how much the log may have grown when so many bytes of the snapshot are written."""
         total = max((self._left_beside(self.next) - wal.ROOM_AHEAD_BYTES) // 2, wal.ROOM_AHEAD_BYTES // 2)

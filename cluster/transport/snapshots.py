@@ -13,12 +13,13 @@ The methods of `SnapshotFiles` and `SnapshotWriter` may block, so they run in wo
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import BinaryIO, ParamSpec, Protocol, TypeVar
 
 from zlib_ng.zlib_ng import crc32
 
+from cluster.storage.disk import NO_SPACE_ERRORS
 from cluster.storage.failures import DataCorrupt
 from cluster.transport.dial import Connection, DialError, Dialler, describe, read_head
 from cluster.transport.frame import LENGTH_BYTES, FrameError, decode_message, encode_frame
@@ -30,6 +31,8 @@ PIECE_SECONDS = 30.0
 CONTESTED_SECONDS = 2.0  # for a piece, while another transfer waits
 ANSWER_SECONDS = 120.0  # the receiver checks the file and calls fsync
 CONNECT_SECONDS = 5.0
+ROOM_SECONDS = 3.0  # below CONNECT_SECONDS, so that the sender learns the reason
+ROOM_POLL_SECONDS = 0.1
 MAX_MESSAGE_BYTES = 64 << 10
 CHECKSUM_BYTES = 4
 
@@ -57,6 +60,15 @@ class SnapshotFiles(Protocol):
 
     def begin(self, snapshot: Snapshot, /) -> SnapshotWriter:
         """Creates a file for the snapshot. Raises OSError."""
+
+
+class SnapshotRoom(Protocol):
+    """The owner of the disk's space."""
+
+    def admit_snapshot(self, size: int) -> int:
+        """Returns the bytes that are missing for it, and tries to free them. After 0, `snapshot_ended` must follow."""
+
+    def snapshot_ended(self, *, lacked_space: bool) -> None: ...
 
 
 class SnapshotError(Exception):
@@ -151,6 +163,26 @@ async def _send_body(connection: Connection, message: Message, file: BinaryIO, s
         status, reason = await read_head(reader)
     if status != 200:
         raise DialError(f"{status} {reason}", status)
+
+
+async def with_room(room: SnapshotRoom | None, size: int, receive: Callable[[], Awaitable[Message]]) -> Message:
+    """Calls `receive` only if the snapshot fits. The wait gives the member time to delete old files, and slows down the
+    sender, which retries at its next heartbeat. Raises SnapshotError."""
+    if room is None:
+        return await receive()
+    now = asyncio.get_running_loop().time
+    deadline, lacked_space = now() + ROOM_SECONDS, False
+    while missing := room.admit_snapshot(size):
+        if now() >= deadline:
+            raise SnapshotError(f"no space left on device: {missing} bytes are missing for a snapshot of {size} bytes")
+        await asyncio.sleep(ROOM_POLL_SECONDS)
+    try:
+        return await receive()
+    except SnapshotError as error:
+        lacked_space = isinstance(error.__cause__, OSError) and error.__cause__.errno in NO_SPACE_ERRORS
+        raise
+    finally:
+        room.snapshot_ended(lacked_space=lacked_space)
 
 
 async def receive_snapshot(body: ByteReader, length: int, sender: int, member_id: int, files: SnapshotFiles) -> Message:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, Protocol
 
 from cluster.errors import without_frames
@@ -27,8 +28,10 @@ from cluster.transport.snapshots import (
     ContestedBody,
     SnapshotError,
     SnapshotFiles,
+    SnapshotRoom,
     receive_snapshot,
     send_snapshot,
+    with_room,
 )
 from cluster.transport.stats import TransportStats
 from cluster.transport.strangers import Strangers
@@ -71,6 +74,7 @@ class Transport:
         self.stats = TransportStats()
         self.informs_removed = True
         self.data_check: DataCheck | None = None
+        self.snapshot_room: SnapshotRoom | None = None
         self._dialler = dialler
         self._snapshots = snapshots
         self._random = random
@@ -274,7 +278,8 @@ class Transport:
         self._receiving = task, body
         ended, is_received = self.stats.begin_transfer("receive", sender), False
         try:
-            message = await receive_snapshot(body, length, sender, self.identity.member_id, self._snapshots)
+            receive = partial(receive_snapshot, body, length, sender, self.identity.member_id, self._snapshots)
+            message = await with_room(self.snapshot_room, length, receive)
             is_received = True
         except SnapshotError as error:
             log.warning("snapshot not received", extra={"fields": {"peer": f"{sender:x}", "reason": str(error)}})

@@ -76,7 +76,7 @@ class Health(Collector):
         if alarms := [name for name in self._alarms() if name not in excluded]:
             reason = f"ALARM {alarms[0]}"
         elif disk.is_full and "NOSPACE" not in excluded:
-            reason = f"DISK FULL:{NoSpace.text}"
+            reason = f"DISK FULL:{NoSpace.text}{disk.shortage}"
         elif query.get("serializable", [""])[0] == "true":
             reason = ""
         elif disk.damage:  # not for liveness probes: a restart would lose the copy in memory

@@ -236,3 +236,14 @@ def test_members_take_snapshots_at_different_times():
 def test_only_the_first_snapshot_is_early():
     facts = ROOMY._replace(history=first_history(2, ConfState((1, 2)), 10))
     assert snapshots_at(facts, ({"applied_commands": n} for n in range(1, 30))) == [5, 15, 25]
+
+
+def test_a_member_makes_room_for_the_leaders_snapshot_before_it_says_what_is_missing():
+    offered = changed(ROOMY, space=space(100, log=30), incoming_bytes=110 * MIB)
+    for step in (Delete(WITH_FALLBACK), Delete(ONLY_NEWEST), FOR_SPACE):
+        assert (plan(offered), status_of(during(step, offered)).reason) == (step, None)
+        offered = after(step, Outcome.DONE, offered)
+    waiting = changed(offered, incoming_bytes=200 * MIB)
+    assert (plan(waiting), status_of(waiting).is_full, status_of(waiting).missing_bytes) == (None, True, 104 * MIB)
+    assert plan(changed(waiting, is_space_corrected=True)) is Check.PROBE
+    assert status_of(changed(waiting, is_receiving=True)).reason is None

@@ -81,7 +81,7 @@ class Maintenance:
         node, machine = self._service.cluster.node, self._service.machine
         status, keys, used = node.status, machine.store.keys, self._service.quota.used_bytes()
         errors = [] if status.lead else [NO_LEADER.message]
-        errors += [NoSpace.text] if node.disk.lacks_space else []
+        errors += [NoSpace.text + node.disk.shortage] if node.disk.lacks_space else []
         errors += [f"memberID:{member} alarm:{alarm_name(kind)} " for member, kind in sorted(machine.alarms)]
         return {
             "header": self._service.header(),
