@@ -56,7 +56,9 @@ class Assembly:
         identity = Identity(ids.cluster_id, ids.member_id, self.config.version, self.peer_urls, self.initial.token)
         try:
             transport = Transport(identity, dialler=self.dialler, snapshots=files.snapshots, random=random.Random())
-            return Replica(files, state_machine, transport, runtime, self.config), transport
+            replica = Replica(files, state_machine, transport, runtime, self.config)
+            transport.snapshot_room = replica.disk
+            return replica, transport
         except BaseException:
             files.storage.close()
             raise

@@ -217,3 +217,32 @@ def test_a_new_member_runs_on_under_a_limit_that_the_volume_does_not_show(tmp_pa
         cluster.start()
         rewrite(member, 10, 80)
         assert "free space that this member can't use" in member.log_text
+
+
+@pytest.mark.parametrize("is_hidden", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_a_follower_waits_until_the_leaders_snapshot_fits(tmp_path, is_hidden):
+    (tmp_path / "sitecustomize.py").write_text(
+        "import os\nos.statvfs = lambda path: os.statvfs_result([4096, 4096, *[1 << 20] * 6, 0, 255])" * is_hidden
+    )
+    with Cluster(3, start=False) as cluster, loop_disks([cluster.members[0].data_dir], 128) as (disk,):
+        small, *others = cluster.members
+        small.command[:0] = ["env", f"PYTHONPATH={tmp_path}:{ROOT}"]
+        try:
+            cluster.start()
+            small.stop()
+            with (disk.mount_point / "of-another").open("wb") as file:
+                os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(disk.mount_point).free - (32 << 20))
+            rewrite(cluster.leader, 40, 40)
+            for member in others:
+                call(member, "maintenance/defragment", {})
+            small.start()
+            eventually(lambda: "bytes are missing" in cluster.leader.log_text, "the reason at the leader")
+            for text in (small.request("GET", "/health").json["reason"], str(call(small, "maintenance/status", {}))):
+                assert 4 << 20 < int(re.search(r"(\d+) bytes are missing", text)[1]) < 20 << 20
+            if not is_hidden:
+                assert not re.search("No space left|free space again", small.log_text)
+            os.unlink(file.name)
+            eventually(lambda: is_healthy(small), "health")
+            assert count(small) == 40 * PER_MIB
+        finally:
+            cluster.kill()
