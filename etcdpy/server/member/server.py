@@ -209,7 +209,9 @@ class Server:
     async def start(self) -> None:
         """Takes part in the cluster, and opens the ports. Raises OSError if an address is not available."""
         client_bytes = partial(_client_bytes, Share(), self.store.history)
-        garbage = GarbageCollection(time.monotonic, self._state_machine.used_bytes, client_bytes)
+        state = self._state_machine
+        garbage = GarbageCollection(time.monotonic, state.used_bytes, client_bytes, state.count_writes)
+        state.on_new_containers = garbage.exclude_large_store
         self.replica.at_each_tick(garbage.check)
         self.replica.at_each_tick(self._sources.event_loop.check)
         self.replica.at_each_tick(self._events.expiries.tick)

@@ -18,7 +18,7 @@ from cluster.members.cluster_version import Version
 from cluster.state_machine import Position, UnknownCommand
 from etcdpy.server.member.commands import Stores, expected_seconds, is_quick, named
 from etcdpy.server.member.data_hash import DataHash
-from etcdpy.server.snapshot_rows import SnapshotFormatError
+from etcdpy.server.snapshot_rows import SnapshotFormatError, collector_off
 from etcdpy.server.v2 import quota as v2_quota
 from etcdpy.server.v2.state_machine import EtcdStateMachine
 from etcdpy.server.v2.store import snapshot
@@ -42,6 +42,7 @@ class StateMachine:
         self.is_divisible = True
         self.v2 = EtcdStateMachine(store)
         self.v3 = VersionedStateMachine()
+        self.on_new_containers: Callable[[], object] = bool  # lets the garbage collector leave them out
         self._hash: DataHash | None = None
 
     def apply(self, rows: Sequence[Any], position: Position) -> list[Any]:
@@ -87,6 +88,11 @@ class StateMachine:
         """The approximate memory of both stores."""
         return self.v2.store.bytes + self.v3.store.bytes
 
+    def count_writes(self) -> int:
+        """Rises with each key, version and lease that is written."""
+        counters = self.v3.store.counters
+        return self.v2.store.index + counters.puts + counters.leases_granted
+
     def count_keys(self) -> int:
         """Those of both APIs, as `summarize` counts them. It reads the whole v2 store."""
         return snapshot.summarize(self.v2.dump()).keys + len(self.v3.store.keys.living)
@@ -115,7 +121,9 @@ class StateMachine:
 
     def freeze(self, with_secret: bool = True) -> FrozenState:
         """The present state. Files that leave the cluster lack the secret that signs tokens."""
-        return FrozenState(self.v2, self.v3, with_secret)
+        frozen = FrozenState(self.v2, self.v3, with_secret)
+        self.on_new_containers()
+        return frozen
 
     def begin_hash(self) -> DataHash:
         """A hash of the present state. `load` closes it, so that the memory needn't hold two states."""
@@ -143,7 +151,11 @@ class StateMachine:
         """Raises SnapshotFormatError."""
         if self._hash is not None:
             self._hash.close()
-        reader = _Reader(pieces)
+        with collector_off():
+            self._load(_Reader(pieces))
+            self.on_new_containers()
+
+    def _load(self, reader: _Reader) -> None:
         if reader.has_several_parts:
             self.v3.store.make_room()
             keys = reader.parts(self.v2.load, versioned_snapshot.load, self.v3.load)[1]

@@ -4,15 +4,16 @@ The rule is that whatever ends is freed by reference counting (see DESIGN.md), s
 a full collection takes 0.1 s for the program's own objects alone, and more for each key, and Python would run one
 whenever their number has grown by a quarter. So only young objects are collected regularly, some 10,000 at a time in
 about 2 ms. What exists at the start is frozen (`gc.freeze`): no collection visits it, and reference counting still
-frees it.
+frees it. So are the keys of a large store: whenever its writes have left `MAX_OLD_OBJECTS`, and after it has loaded a
+snapshot. Python can only freeze all objects at once, so a connection that is open then is never collected either.
 
 A cycle that breaks the rule, in our code or in a library, then stays in memory. It may be three objects that keep a
 megabyte in OpenSSL, so the safety net watches the bytes of the whole process. For example, a member starts with 100 MB,
 and reaches 125 MB although neither its store nor what it holds for its clients has grown:
 
 1. It returns free memory to the kernel, which is quick.
-2. If it is too large five seconds later, it does that again. If that is not enough, it collects all objects that were
-   made since the start.
+2. If it is too large five seconds later, it does that again. If that is not enough, it collects all objects that are
+   not frozen.
 3. If that finds no garbage, the memory is in use. The next limit is a quarter higher, so such pauses stay rare.
 """
 
@@ -31,8 +32,12 @@ from etcdpy.server.process.system import resident_bytes
 log = logging.getLogger(logger_name(__name__))
 
 MAX_OLD_OBJECTS: Final = 30_000
+OBJECT_BYTES: Final = 170
+"""The least that a key or a version adds to the size of the stores."""
+NEW_OBJECTS: Final = 10_000
+"""After the stores may have made so many, the old objects are counted."""
 BYTES_PER_DATA_BYTE: Final = 1.5
-"""The memory that the stores may need, as in the sizing table."""
+"""The memory that the stores usually need at most."""
 MIN_GROWTH_BYTES: Final = 16 << 20
 PATIENCE_SECONDS: Final = 5.0
 """Memory that large requests need for a shorter time causes no full collection."""
@@ -46,13 +51,15 @@ _YOUNG, _MIDDLE, _NEVER = 1_000, 10, 1 << 30
 
 class GarbageCollection:
     """Call `check` regularly. `monotonic` is in seconds. `data_bytes` is the size of the stores. `client_bytes` is
-    the memory that is kept for clients: their connections and calls, and past events."""
+    the memory that is kept for clients: their connections and calls, and past events. `writes` counts those to the
+    stores."""
 
     def __init__(
         self,
         monotonic: Callable[[], float],
         data_bytes: Callable[[], int] = int,
         client_bytes: Callable[[], int] = int,
+        writes: Callable[[], int] = int,
     ) -> None:
         """Excludes all current objects from collections, because the loaded data stays in memory. Then enables the
         collector, which is off during the start."""
@@ -64,7 +71,10 @@ class GarbageCollection:
         self._free_memory = FreeMemory(monotonic)
         self._has_tried_quickly = False
         self._has_frozen_later = False
-        gc.collect()
+        self._writes = writes
+        self._last_writes, self._last_data_bytes, self._new_objects = writes(), data_bytes(), 0
+        if not self._may_have_many_keys():
+            gc.collect()
         gc.freeze()
         self._accept_present_size()
         gc.set_threshold(_YOUNG, _MIDDLE, _NEVER)
@@ -82,7 +92,13 @@ class GarbageCollection:
         if _count_old_objects() > MAX_OLD_OBJECTS:
             self._freeze()
 
+    def exclude_large_store(self) -> None:
+        """Call it when the stores have new containers for all their keys, before a collection can run."""
+        if self._may_have_many_keys():
+            gc.freeze()
+
     def check(self) -> None:
+        self._exclude_new_keys()
         self._collect_young_objects()
         self._most_data_bytes = max(self._most_data_bytes, self._data_bytes())
         self._free_memory.check(self._unexplained_bytes, self._most_data_bytes)
@@ -98,6 +114,22 @@ class GarbageCollection:
         self._has_tried_quickly = not self._has_tried_quickly
         now = self._monotonic()
         self._rests_until = now + max(PATIENCE_SECONDS, REST_FACTOR * (now - begun))
+
+    def _may_have_many_keys(self) -> bool:
+        return self._data_bytes() > OBJECT_BYTES * MAX_OLD_OBJECTS
+
+    def _exclude_new_keys(self) -> None:
+        """The writes alone would miss the tombstones of a large deletion, and the size alone the overwritten keys."""
+        writes, size = self._writes(), self._data_bytes()
+        self._new_objects += max(writes - self._last_writes, (size - self._last_data_bytes) // OBJECT_BYTES, 0)
+        self._last_writes, self._last_data_bytes = writes, size
+        if self._new_objects < NEW_OBJECTS:
+            return
+        self._new_objects, old = 0, _count_old_objects()
+        if old > MAX_OLD_OBJECTS:
+            if old < 2 * MAX_OLD_OBJECTS:  # the last chance for cycles, if it is quick
+                gc.collect()
+            gc.freeze()
 
     def _freeze(self) -> None:
         """Open connections are among these objects, and may become garbage. Only `_collect_all` finds that."""
@@ -146,6 +178,6 @@ def _count_old_objects() -> int:
 
 def _collect() -> int:
     """Returns the number of garbage objects."""
-    found = gc.collect()
-    trim()
+    if found := gc.collect():
+        trim()
     return found

@@ -11,6 +11,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from cluster.state_machine import Position
+from etcdpy.server.member.state_machine import StateMachine
 from etcdpy.server.process import garbage
 from etcdpy.server.process.free_memory import trim
 from etcdpy.server.process.garbage import (
@@ -20,6 +22,9 @@ from etcdpy.server.process.garbage import (
     GarbageCollection,
     resident_bytes,
 )
+from etcdpy.server.v2.commands import Set
+from etcdpy.server.v2.store.store import Store
+from etcdpy.server.v3.commands import DeleteRange, LeaseGrant, Put
 
 VISITED_AT_MOST = 15_000
 """Takes about 3 ms, in which the member answers no request."""
@@ -277,3 +282,36 @@ def test_garbage_that_keeps_coming_does_not_raise_the_limit(process, monkeypatch
     for _ in range(600):
         process.run(1, grows=MB)
         assert process.resident < 135 * MB
+
+
+WRITES = {
+    "v3": lambda number: Put(b"/%d" % number),
+    "v2": lambda number: Set(f"/{number}", "", False, None, False),
+    "leases": lambda number: LeaseGrant(number + 1, 60),
+}
+
+
+@pytest.mark.parametrize("kind", WRITES)
+def test_a_full_collection_leaves_out_a_store_that_was_written_deleted_or_received(kind, monkeypatch):
+    def visited():
+        return sum(len(gc.get_referents(one)) if isinstance(one, list | dict) else 1 for one in gc.get_objects())
+
+    monkeypatch.setattr(garbage, "MAX_OLD_OBJECTS", 1500)
+    monkeypatch.setattr(garbage, "NEW_OBJECTS", 500)
+    state = StateMachine(Store(history_capacity=10))
+    collection = GarbageCollection(lambda: 0.0, state.used_bytes, int, state.count_writes)
+    state.on_new_containers = collection.exclude_large_store
+    node = Node()
+    gc.collect(1)
+    cycle = weakref.ref(node)
+    del node
+    for first in range(0, 20_000, 100):
+        state.apply([*map(WRITES[kind], range(first, first + 100))], Position(1, 1, 1))
+        collection.check()
+    assert (visited() < 10_000, cycle()) == (True, None)
+    state.apply([DeleteRange(b"/", b"0")], Position(1, 1, 1))
+    collection.check()
+    assert visited() < 10_000
+    if state.used_bytes():
+        state.load(list(state.dump()))
+        assert visited() < 10_000
