@@ -21,8 +21,9 @@ WARNING_SECONDS: Final = 60.0
 """The time between two warnings of the same kind."""
 
 BASE_MEMORY_BYTES: Final = 150_000_000
-MEMORY_PERCENT: Final = 150
-"""A member needs `BASE_MEMORY_BYTES`, plus this share of its stores' size. See "Sizing" in docs/install.md."""
+MEMORY_PERCENT: Final = 300
+"""A member may need `BASE_MEMORY_BYTES`, plus this share of its quota: the memory of deleted small keys can't hold
+large values. See "Sizing" in docs/install.md."""
 
 
 class Quota:

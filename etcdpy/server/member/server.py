@@ -49,6 +49,7 @@ from etcdpy.server.member.initial_check import DataDiffers
 from etcdpy.server.member.member_tls import MemberTls, make_tls, warnings
 from etcdpy.server.member.ports import Peers, Ports, open_ports
 from etcdpy.server.member.publication import Publication
+from etcdpy.server.member.repacking import Repacking
 from etcdpy.server.member.state_machine import StateMachine
 from etcdpy.server.member.stop_deadline import AFTER_REPLICA, StopDeadline
 from etcdpy.server.member.ticks import add_corruption_checks, add_regular_work
@@ -213,6 +214,7 @@ class Server:
         garbage = GarbageCollection(time.monotonic, state.used_bytes, client_bytes, state.count_writes)
         state.on_new_containers = garbage.exclude_large_store
         self.replica.at_each_tick(garbage.check)
+        self.replica.at_each_tick(Repacking(state, Work(Share()).start).tick)
         self.replica.at_each_tick(self._sources.event_loop.check)
         self.replica.at_each_tick(self._events.expiries.tick)
         self.replica.after_each_ready(self._events.check)

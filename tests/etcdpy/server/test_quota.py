@@ -40,7 +40,7 @@ def test_a_quota_that_does_not_fit_gives_both_figures_and_one_that_fits(caplog: 
     assert fields == {
         "quota": 2 << 30,
         "memory_limit": 1 << 30,
-        "memory_needed": 3371225472,
+        "memory_needed": 6592450944,
         "limit_from": "/memory.max",
     }
     fitting = int(message.partition("--quota-backend-bytes=")[2])
