@@ -18,7 +18,7 @@ from etcdpy.recovery.archive.playback import Playback, Stop
 from etcdpy.recovery.archive.segments import OPEN
 from etcdpy.recovery.archive.timeline import Base, Span
 from etcdpy.recovery.archive.trust import Trust
-from etcdpy.recovery.history_choice import Until, choose
+from etcdpy.recovery.history_choice import THE_END, Until, choose
 from etcdpy.recovery.moments import show
 from etcdpy.recovery.snapshot_file import InvalidSnapshot
 from etcdpy.server.etcd_files.snapshot.file import Progress
@@ -108,7 +108,7 @@ def _describe_keys(progress: Progress, history: Survey) -> str:
     for span in history.spans[-1:]:
         for base in reversed(span.bases):
             with suppress(DataCorrupt, InvalidSnapshot):
-                return f"{_replay(span, base, Until(), progress).machine.count_keys()} keys"
+                return f"{_replay(span, base, THE_END, progress).machine.count_keys()} keys"
     return "damaged"
 
 
