@@ -72,7 +72,7 @@ class DiskManager:
         self._executor = executor
         self._applier = applier
         self._dump_bytes: Callable[[], int | None] = getattr(state_machine, "dump_bytes", lambda: None)
-        self._must_fork = not hasattr(state_machine, "freeze")
+        self._must_fork = not hasattr(state_machine, "freeze") and runtime.run_in_child is not None
         self._membership = membership
         self._runtime = runtime
         self._snapshot_count = snapshot_count
@@ -275,6 +275,9 @@ class DiskManager:
             if facts.damage:
                 on_damage()
             limit.reschedule(None if facts.damage else end)
+            if facts.is_missing:  # a state without `freeze` is written at once, and a stop makes no second attempt
+                with contextlib.suppress(OSError, StorageFailed):  # the checkpoint meets it again, and logs it
+                    await self._storage.recreate()
             ended = asyncio.Event()
             self._waiting.append(lambda _: ended.set())
             self._begin(step, facts)

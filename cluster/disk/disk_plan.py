@@ -126,7 +126,7 @@ class Facts(NamedTuple):
     # The configuration
     snapshot_count: int = 100_000
     keep: Keep = Keep()
-    must_fork: bool = False  # the state machine has no `freeze`
+    must_fork: bool = False  # the state machine has no `freeze`, and a child process dumps it
     # The files
     snapshot_index: int = 0
     appended_bytes: int = 0  # to the log, since the start
