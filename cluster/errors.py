@@ -6,9 +6,21 @@ after which a request has certainly had no effect.
 
 from __future__ import annotations
 
-from typing import TypeVar
+from typing import Any, TypeVar
 
 E = TypeVar("E", bound=BaseException)
+
+
+def reduce_error(error: BaseException) -> tuple[Any, ...]:
+    """The `__reduce__` of an exception that builds its message from other arguments. By default, `pickle` would call
+    the constructor with the message."""
+    return _restore_error, (type(error), error.args), vars(error)
+
+
+def _restore_error(kind: type[E], args: tuple[object, ...]) -> E:
+    error = kind.__new__(kind)
+    error.args = args
+    return error
 
 
 class ClusterError(Exception):
@@ -17,7 +29,12 @@ class ClusterError(Exception):
 
     text = "etcdserver: request cancelled"
 
-    def __init__(self) -> None:
+    __reduce__ = reduce_error
+
+    def __init__(self, message: str = "") -> None:
+        """A `message` replaces the usual one. Celery rebuilds an error from JSON by calling its class with it."""
+        if message:
+            self.text = f"etcdserver: {message}"
         super().__init__(self.text.removeprefix("etcdserver: "))
 
 
@@ -65,8 +82,8 @@ class CheckpointFailed(ClusterError):
     text = "etcdserver: the snapshot could not be written"
 
     def __init__(self, reason: str) -> None:
-        self.text += f": {reason}"
-        super().__init__()
+        beginning = f"{self.text.removeprefix('etcdserver: ')}: "
+        super().__init__(beginning + reason.removeprefix(beginning))
 
 
 class NoSpace(ClusterError):
@@ -98,9 +115,10 @@ class NotCapable(ClusterError):
 
     text = "etcdserver: not capable"
 
-    def __init__(self, needed: str, current: str) -> None:
-        self.text += f": this needs version {needed} on all members, and the cluster still has version {current}"
-        super().__init__()
+    def __init__(self, needed: str, current: str = "") -> None:
+        """A single argument is the whole message, as for any `ClusterError`."""
+        reason = f"this needs version {needed} on all members, and the cluster still has version {current}"
+        super().__init__(f"not capable: {reason}" if current else needed)
 
 
 class LearnerNotReady(ClusterError):

@@ -17,6 +17,7 @@ import stat
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
+from cluster.errors import reduce_error
 from cluster.process.logs import get_logger
 from cluster.storage.disk import RealDisk
 
@@ -28,6 +29,8 @@ _MODE = 0o700
 
 class DataDirInUse(Exception):
     """Another process uses the data directory."""
+
+    __reduce__ = reduce_error
 
     def __init__(self, path: str) -> None:
         super().__init__(f"data directory {path} is in use by another process")

@@ -9,9 +9,13 @@ This module is not compiled, because compiled classes can't have subclasses in p
 
 from __future__ import annotations
 
+from cluster.errors import reduce_error
+
 
 class _AtOffset(Exception):
     """An error at a position in a file."""
+
+    __reduce__ = reduce_error
 
     def __init__(self, file: str, offset: int, reason: str) -> None:
         super().__init__(f"{file}: offset {offset}: {reason}")
@@ -27,6 +31,8 @@ class StorageFailed(_AtOffset):
 class DiskFull(Exception):
     """The disk is full (ENOSPC, EDQUOT, EFBIG). The state has not changed. The caller must repeat the same call later,
     before any other write."""
+
+    __reduce__ = reduce_error
 
     def __init__(self, file: str) -> None:
         super().__init__(f"{file}: no space left on device")
