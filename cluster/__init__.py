@@ -15,6 +15,7 @@ import etcdpy.base.moved
 
 if TYPE_CHECKING:
     from cluster.embedded.blocking import BlockingMember as BlockingMember
+    from cluster.embedded.comparison import StateDiffers as StateDiffers
     from cluster.embedded.machine import ApplyFailed as ApplyFailed
     from cluster.embedded.member import LocalMember as LocalMember
     from cluster.embedded.opening import open_member as open_member
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from cluster.errors import TooManyRequests as TooManyRequests
     from cluster.errors import Unhealthy as Unhealthy
     from cluster.members.cluster_version import ProgramTooOld as ProgramTooOld
+    from cluster.members.cluster_version import Version as Version
     from cluster.members.membership import MemberExists as MemberExists
     from cluster.members.membership import MemberNotFound as MemberNotFound
     from cluster.members.membership import MemberRemoved as MemberRemoved
@@ -133,6 +135,8 @@ _MODULES = {
     "CannotJoin": "start.bootstrap",
     "NoPeerAnswers": "start.joining",
     "ProgramTooOld": "members.cluster_version",
+    "Version": "members.cluster_version",
+    "StateDiffers": "embedded.comparison",
     "TlsError": "tls.contexts",
     "DialError": "transport.dial",
     "DnsError": "embedded.opening",

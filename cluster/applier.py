@@ -186,7 +186,7 @@ class Applier:
 
     def _membership_changed(self, position: Position) -> None:
         if self.first_state.is_open:
-            self.first_state.deferred.append(list(position))
+            self.first_state.deferred.append([*position, str(position.version)])
         else:
             self._state_machine.membership_changed(position)
 
@@ -195,7 +195,8 @@ class Applier:
         events, self.first_state.deferred = self.first_state.deferred, []
         for event in events:
             if not isinstance(event, str):
-                self._membership_changed(Position(event[0], event[1], event[2]))
+                version = Version.parse(event[3]) if len(event) > 3 else FIRST  # release 0.6 has stored none
+                self._membership_changed(Position(event[0], event[1], event[2], version))
             elif self._term_began is not None:
                 self._term_began(Version.parse(event))
 
@@ -204,7 +205,7 @@ class Applier:
         self.stamp_ns = max(self.stamp_ns, prefix_of(entry.data))
         decoded = _decode_proposal(entry.data) if self._begun is None else self._begun
         kind, proposal_id, body = decoded
-        position = Position(entry.index, entry.term, self.stamp_ns)
+        position = Position(entry.index, entry.term, self.stamp_ns, self._version.current)
         results: Sequence[Any] = [None]
         if kind == Kind.COMMANDS:
             if self.first_state.is_open:  # a member of release 0.5 doesn't wait for it
@@ -279,7 +280,7 @@ class Applier:
         is_promotion = change.type == ConfChangeType.ADD_VOTER and self._membership.get(change.node_id) is not None
         self._membership.apply(change, member)
         if not is_promotion:  # in etcd, a new member votes immediately, so there are no promotions
-            self._membership_changed(Position(entry.index, entry.term, self.stamp_ns))
+            self._membership_changed(Position(entry.index, entry.term, self.stamp_ns, self._version.current))
         return None
 
     def header(self) -> bytes:

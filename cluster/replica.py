@@ -58,8 +58,9 @@ POLL_SECONDS = 0.005
 class ReplicaConfig(NamedTuple):
     """`name` and `client_urls` are published to the other members. Without a leader, an election begins after
     `election_ticks` to twice as many ticks. `strict_reconfig` refuses membership changes that would lose the quorum. A
-    snapshot is created after `snapshot_count` commands. `version` is this program's, and `since` returns the first
-    version that knows a command. If it raises ValueError for a peer's command, the leader refuses that."""
+    snapshot is created after `snapshot_count` commands. `version` is this program's, such as "0.2". `since` returns the
+    first version that knows a command, as such a text or a `Version`. If it raises ValueError for a peer's command, the
+    leader refuses that. A text in place of the function holds for all commands."""
 
     name: str = ""
     client_urls: tuple[str, ...] = ()
@@ -69,7 +70,7 @@ class ReplicaConfig(NamedTuple):
     strict_reconfig: bool = False
     snapshot_count: int = 100_000
     version: str = str(FIRST)
-    since: Callable[[Any], Version] = known_from_the_start
+    since: Callable[[Any], Version | str] | str = known_from_the_start
 
 
 class ReplicaTransport(TransportPort, PeersPort, Protocol):
@@ -106,6 +107,7 @@ class Replica:
         self.transport = transport
         self.membership = Membership(files.metadata.cluster_id)
         version = ClusterVersion(config.version, config.since)
+        self.election_seconds = config.election_ticks * config.tick_seconds
         self._config = config
         self._runtime = runtime
         self._clock_file = files.clock_file
@@ -126,7 +128,7 @@ class Replica:
             read_ticks=int(config.request_timeout_seconds / config.tick_seconds),
         )
         self._raw = RawNode(raft_config, self.storage)
-        window = Window(runtime.monotonic_ns, int(config.election_ticks * config.tick_seconds * 1e9))
+        window = Window(runtime.monotonic_ns, int(self.election_seconds * 1e9))
         proposals = Proposals(runtime.random.getrandbits(64), window, getattr(state_machine, "expected_seconds", None))
         self._applier = Applier(
             state_machine,
@@ -148,7 +150,7 @@ class Replica:
         self.node = ClusterNode(
             NodeConfig(
                 self.id,
-                config.election_ticks * config.tick_seconds,
+                self.election_seconds,
                 config.request_timeout_seconds,
                 config.strict_reconfig,
                 config.tick_seconds,

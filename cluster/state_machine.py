@@ -3,19 +3,36 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, Self
+
+from cluster.members.cluster_version import FIRST, Version
 
 
-class Position(NamedTuple):
-    """The position of a batch of commands in the log.
-
-    `now_ns` is the cluster time in nanoseconds since the Unix epoch, when the leader added the entry. It is the same on
-    every member and in every replay, and never decreases. `apply` must not use any other clock.
-    """
-
+class _PositionTuple(NamedTuple):
     raft_index: int
     raft_term: int
     now_ns: int
+
+
+class Position(_PositionTuple):
+    """The position of a batch of commands in the log. It is the same on every member and in every replay.
+
+    `now_ns` is the cluster time in nanoseconds since the Unix epoch, when the leader added the entry. It never
+    decreases. `apply` must not use any other clock.
+
+    `version` is the cluster's version when the commands were committed, so `apply` can keep the old meaning of old
+    commands. It is no item of the tuple, because programs unpack the other three.
+    """
+
+    version: Version = FIRST
+
+    def __new__(cls, raft_index: int, raft_term: int, now_ns: int, version: Version = FIRST) -> Self:
+        position = tuple.__new__(cls, (raft_index, raft_term, now_ns))
+        position.version = version
+        return position
+
+    def _replace(self, **changes: Any) -> Self:
+        return type(self)(**{**self._asdict(), "version": self.version, **changes})
 
 
 class UnknownCommand(Exception):
@@ -50,6 +67,7 @@ class StateMachine(Protocol):
     - `version_restored(version)` gets the version in a snapshot, before `load`.
     - `freeze() -> FrozenState` must be quick. With it, a snapshot needs neither a child process nor a pause.
     - `load_first_state(pieces)` is like `load`, for founders that may begin with different states (`first_state`).
+    - `digest() -> bytes | str | int` is equal for equal states. The members of `open_member` compare it.
     - `dump_bytes() -> int` is a quick estimate of a dump's size, rather too high. The member keeps room for it.
     - `adds_data(command) -> bool`: such commands are refused when space is short, so that deletions still have room.
     """

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import hashlib
+import math
+import reprlib
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from contextlib import closing
 from functools import partial
 from typing import Any, Final, Protocol
 
@@ -14,6 +18,12 @@ log = get_logger(__name__)
 
 SLOW_DUMP_SECONDS: Final = 0.5
 """Half of the default election timeout."""
+
+LAST_DUMP_SECONDS: Final = 1.0
+"""The dump at a stop only saves time at the next start, so it may block the event loop only for this long."""
+
+LONGEST_DIGEST: Final = 80
+"""A digest with more characters is hashed, because it goes into messages and errors."""
 
 
 class ApplyFailed(Exception):
@@ -35,6 +45,9 @@ class CheckedMachine:
                 raise TypeError(f"state_machine is {machine!r}: expected an instance with the method {method}")
         self._machine = machine
         self._name = type(machine).__name__
+        self._dump_limit = math.inf
+        self._expected_dump_seconds = 0.0  # the time of the last `dump` or `load`
+        self.has_digest = callable(getattr(machine, "digest", None))
         if getattr(machine, "freeze", None) is not None:
             self.freeze = partial(CheckedFrozenState, machine)
 
@@ -59,17 +72,57 @@ class CheckedMachine:
         if observe := getattr(self._machine, "membership_changed", None):
             observe(position)
 
+    def limit_dumps(self, seconds: float) -> None:
+        """From now on, a slower `dump` raises DumpFailed. No timeout could end it, because it blocks the event loop."""
+        self._dump_limit = seconds
+
     def dump(self) -> Iterator[bytes]:
+        self._enforce_dump_limit(self._expected_dump_seconds)
         began = time.monotonic()
-        yield from _checked_pieces(self._machine.dump, f"{self._name}.dump")
-        if (seconds := time.monotonic() - began) >= SLOW_DUMP_SECONDS and not hasattr(self, "freeze"):
-            fields = {"state_machine": self._name, "seconds": round(seconds, 1)}
-            log.warning("dump has blocked the event loop: add freeze to the state machine", extra={"fields": fields})
+        with closing(_checked_pieces(self._machine.dump, f"{self._name}.dump")) as pieces:
+            for piece in pieces:
+                self._enforce_dump_limit(time.monotonic() - began)
+                yield piece
+        self._expected_dump_seconds = seconds = time.monotonic() - began
+        if not hasattr(self, "freeze"):
+            self._warn_if_slow(seconds, "dump has blocked the event loop: add freeze to the state machine")
+
+    def _enforce_dump_limit(self, seconds: float) -> None:
+        if seconds > self._dump_limit:
+            raise DumpFailed(f"{self._name}.dump is too slow for a stop, so the next start replays the log: add freeze")
+
+    def _warn_if_slow(self, seconds: float, message: str) -> None:
+        if seconds >= SLOW_DUMP_SECONDS:
+            log.warning(message, extra={"fields": {"state_machine": self._name, "seconds": round(seconds, 1)}})
 
     def load(self, pieces: Iterable[bytes]) -> None:
+        began = time.monotonic()
         self._machine.load(pieces)
+        self._expected_dump_seconds = time.monotonic() - began
 
     load_first_state = load
+
+    def digest_text(self) -> str | None:
+        """The program's `digest`, for a comparison. None if it fails, which says nothing about the state."""
+        began = time.monotonic()
+        try:
+            text = _as_text(self.digest())
+        except Exception:
+            log.exception("%s.digest failed, so this member is not compared with the others", self._name)
+            return None
+        self._warn_if_slow(time.monotonic() - began, "digest has blocked the event loop: keep it up to date in apply")
+        return text if len(text) <= LONGEST_DIGEST else hashlib.sha256(text.encode()).hexdigest()
+
+
+def _as_text(digest: object) -> str:
+    """Other types are refused: equal sets, dictionaries and objects may have different texts."""
+    if isinstance(digest, bytes):
+        return digest.hex()
+    if isinstance(digest, str | int | float):
+        return ascii(digest)
+    if isinstance(digest, tuple | list):
+        return f"({', '.join(map(_as_text, digest))})"
+    raise TypeError(f"digest gave {reprlib.repr(digest)}: expected bytes, a str, a number, or a tuple of these")
 
 
 class CheckedFrozenState:
@@ -93,7 +146,7 @@ class CheckedFrozenState:
             log.exception("%s().close failed", self._name)
 
 
-def _checked_pieces(dump: Callable[[], Iterable[bytes]], name: str) -> Iterator[bytes]:
+def _checked_pieces(dump: Callable[[], Iterable[bytes]], name: str) -> Generator[bytes, None, None]:
     """An OSError of the program must not look like one of the member's disk."""
     try:
         for piece in dump():

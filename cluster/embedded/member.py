@@ -3,29 +3,42 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import reprlib
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from typing import Any, Generic, TypeVar
+from types import TracebackType
+from typing import Any, Final, Generic, TypeVar
 
 from cluster.codec import pack_commands, pack_value, unpack_value
 from cluster.embedded.advice import advise_program
 from cluster.embedded.blocking import BlockingMember
 from cluster.embedded.callbacks import Request, result_of
+from cluster.embedded.comparison import Comparison, StateDiffers
 from cluster.embedded.founding import settle_first_state
-from cluster.embedded.machine import Replicable
+from cluster.embedded.machine import LAST_DUMP_SECONDS, ApplyFailed, CheckedMachine, Replicable
 from cluster.embedded.peer_port import PeerPort, valid_urls
-from cluster.errors import LeadershipLost, RequestTimeout, Stopped
+from cluster.embedded.roll_call import roll_call
+from cluster.embedded.succession import Succession
+from cluster.errors import LeadershipLost, RequestTimeout, Stopped, Unhealthy
+from cluster.members.cluster_version import ProgramTooOld, Version
 from cluster.members.membership import Member, MemberExists, MemberNotFound, MembershipError, compute_member_id
 from cluster.process.logs import get_logger
 from cluster.replica import Replica
+from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
 from raft.messages import ConfChangeType
 
 log = get_logger(__name__)
 
 Machine = TypeVar("Machine", bound=Replicable)
+
+EXPLAINED: Final = (ApplyFailed, DataCorrupt, DiskFull, ProgramTooOld, StateDiffers, StorageFailed)
+"""Their messages say why the member has stopped. Any other exception, such as one of `load`, needs its traceback."""
+
+PRESENCE_SECONDS: Final = 2.0
+"""Before a removal, a member that is silent for this long counts as down."""
 
 
 class LocalMember(Generic[Machine]):
@@ -33,8 +46,12 @@ class LocalMember(Generic[Machine]):
 
     Requests raise `ClusterError`. Once an error such as `ApplyFailed` has stopped the member, they raise that error."""
 
-    def __init__(self, machine: Machine, replica: Replica, port: PeerPort) -> None:
+    def __init__(
+        self, machine: Machine, replica: Replica, port: PeerPort, checked: CheckedMachine | None = None
+    ) -> None:
+        """`checked` is the wrapper through which the replica calls `machine`."""
         self._machine = machine
+        self._checked = checked = checked or CheckedMachine(machine)
         self._replica = replica
         self._node = replica.node
         self._port = port
@@ -42,6 +59,11 @@ class LocalMember(Generic[Machine]):
         self._loop = asyncio.get_running_loop()
         self._has_first_state = asyncio.Event()  # also set when the member ends, so that nobody waits for it then
         self._observers: set[Callable[[], object]] = {self._observe_first_state}
+        self._failed_at: TracebackType | None = None
+        self._removing = asyncio.Lock()  # two removals may each keep the quorum, and lose it together
+        self._succession = Succession(self._node, replica.election_seconds)
+        replica.at_each_tick(self._succession.tick)
+        replica.at_each_tick(Comparison(replica, checked.digest_text if checked.has_digest else None).tick)
         replica.after_each_ready(self._notify)
         replica.at_each_tick(self._notify)  # no Ready comes while the disk hangs
         self._notify()
@@ -65,6 +87,11 @@ class LocalMember(Generic[Machine]):
     def peers(self) -> dict[str, tuple[str, ...]]:
         """The URLs of all members by name, as far as this one has applied the log."""
         return {member.name: member.peer_urls for member in self._node.membership.members}
+
+    @property
+    def version(self) -> Version:
+        """The cluster's version, as far as this member has applied the log. In `apply`, use `position.version`."""
+        return Version.parse(self._node.cluster_version)
 
     async def propose(self, command: Any) -> Any:
         """Replicates a msgpack value, and returns its result from `apply`. A result that is an exception is raised.
@@ -97,13 +124,17 @@ class LocalMember(Generic[Machine]):
         term, a fencing token: each later leader has a higher one.
 
         When the member no longer leads, or stops, the block is cancelled, and raises `LeadershipLost`. A member that
-        is cut off learns that late, so two blocks can overlap. Only the term tells them apart."""
+        is cut off learns that late, so two blocks can overlap. Only the term tells them apart.
+
+        If the block raises an exception, the member resigns, and begins no block during a backoff."""
         self._require_own_loop()
-        term = await self._wait_for_leadership()
+        with self._succession.waiting():
+            term = await self._wait_for_leadership()
+        resignations = self._succession.resignations
         scope = asyncio.timeout(None)  # it tells its own cancellation from those of others
 
         def cancel_if_lost() -> None:
-            if self._leading_term != term:
+            if self._leading_term != term or self._succession.resignations != resignations:
                 self._observers.discard(cancel_if_lost)
                 scope.reschedule(0)
 
@@ -111,13 +142,31 @@ class LocalMember(Generic[Machine]):
             async with scope:
                 self._observers.add(cancel_if_lost)
                 yield term
-        except TimeoutError:
-            if not scope.expired():
+        except Exception as error:
+            self._observers.discard(cancel_if_lost)
+            if not (isinstance(error, TimeoutError) and scope.expired()):
+                self._work_failed(error)
                 raise
         finally:
             self._observers.discard(cancel_if_lost)
         if scope.expired():  # also if the block has swallowed its cancellation
             raise LeadershipLost
+
+    def _work_failed(self, error: Exception) -> None:
+        """Also if the leadership is gone already: the error may end the task, and the member may be elected again."""
+        if not (self._replica.ended.is_set() or isinstance(error, LeadershipLost)):
+            log.warning("the leader's work has failed, so this member resigns", exc_info=error)
+            self._succession.resign(has_failed=True)
+            self._notify()
+
+    async def resign(self) -> None:
+        """Cancels this member's blocks of `leadership`, and returns when another member leads. If none can take over,
+        this one stays the leader, and its next block begins after a backoff. On a follower, it does nothing."""
+        self._require_own_loop()
+        if self._leading_term:
+            handover = self._succession.resign(has_failed=False)
+            self._notify()
+            await asyncio.wait([handover])
 
     async def snapshot(self) -> None:
         """Writes this member's state to its disk, and deletes the older snapshots and the log. It needs no quorum.
@@ -134,19 +183,35 @@ class LocalMember(Generic[Machine]):
         member = Member(compute_member_id(urls, "", time.time_ns()), name, urls)
         await self._change(ConfChangeType.ADD_LEARNER, member)
 
-    async def remove_member(self, name: str) -> None:
-        """That member stops. Raises MembershipError."""
+    async def remove_member(self, name: str, *, force: bool = False) -> None:
+        """That member stops. Raises MembershipError. Without `force`, it raises Unhealthy if too few of the remaining
+        members respond for a quorum."""
         await self.read()
-        member = next((one for one in self._node.membership.members if one.name == name), None)
-        if member is None:
-            raise MemberNotFound(f"no member is named {name!r}")
-        if self._node.membership.voters == (member.id,):
-            raise MembershipError(f"{name!r} is the last voting member")
-        try:
-            await self._change(ConfChangeType.REMOVE, member)
-        except Stopped:
-            if not (member.id == self._replica.id and self._replica.removed):
-                raise
+        async with self._removing:
+            member = next((one for one in self._node.membership.members if one.name == name), None)
+            if member is None:
+                raise MemberNotFound(f"no member is named {name!r}")
+            if self._node.membership.voters == (member.id,):
+                raise MembershipError(f"{name!r} is the last voting member")
+            if not (force or member.is_learner):
+                await self._require_quorum_without(member)
+            try:
+                await self._change(ConfChangeType.REMOVE, member)
+            except Stopped:
+                if not (member.id == self._replica.id and self._replica.removed):
+                    raise
+
+    async def _require_quorum_without(self, leaving: Member) -> None:
+        """A cluster without a quorum could not even undo the removal."""
+        voters = {one.id: one.name for one in self._node.membership.members if one != leaving and not one.is_learner}
+        quorum, seconds = len(voters) // 2 + 1, max(PRESENCE_SECONDS, self._replica.election_seconds)
+        present = await roll_call(self._node, "present", voters, seconds, enough=quorum)
+        if len(present) < quorum:
+            silent = ", ".join(sorted(repr(name) for id_, name in voters.items() if id_ not in present))
+            raise Unhealthy(
+                f"unhealthy cluster: removing {leaving.name!r} would lose the quorum, with no response from {silent}."
+                " Start or remove the silent members first, or pass force=True"
+            )
 
     async def wait(self) -> None:
         """Returns when the member was removed or closed. Raises the error that has stopped it."""
@@ -154,7 +219,7 @@ class LocalMember(Generic[Machine]):
         await asyncio.wait([self._running])
         self._has_reported_end = True
         if failure := self._running.result():
-            raise failure.with_traceback(None)
+            raise failure.with_traceback(self._failed_at)
 
     async def close(self) -> None:
         """Hands the leadership over, and stops. Raises the member's error if no other call has. A cancellation waits,
@@ -202,12 +267,12 @@ class LocalMember(Generic[Machine]):
         try:
             while not self._replica.ended.is_set():
                 changed.clear()
-                if not (term := self._leading_term):
+                if not (term := self._leading_term) or not self._succession.may_work:
                     await changed.wait()
                     continue
                 with suppress(RequestTimeout):
                     await self.read()
-                    if self._leading_term == term:
+                    if self._leading_term == term and self._succession.may_work:
                         return term
         finally:
             self._observers.discard(changed.set)
@@ -243,15 +308,21 @@ class LocalMember(Generic[Machine]):
                 raise damage
         except Exception as failure:
             advise_program(failure)
-            log.error("member stopped: %s", failure, exc_info=failure.__cause__)
+            if isinstance(failure, EXPLAINED):
+                log.error("member stopped: %s", failure, exc_info=failure.__cause__)
+            else:
+                log.exception("member stopped: %r", failure)
+                self._failed_at = failure.__traceback__
             return failure
         finally:
             founding.cancel()
+            self._succession.close()
             self._replica.ended.set()
             self._notify()  # the blocks of `leadership` are cancelled before another member gets it
             try:
                 await self._port.stop_listening()
-                await self._replica.stop()
+                self._checked.limit_dumps(LAST_DUMP_SECONDS)
+                await self._replica.stop(on_damage=partial(self._checked.limit_dumps, math.inf))
             finally:
                 self._has_first_state.set()
                 await self._port.close()

@@ -11,6 +11,7 @@ from cluster.embedded.forks import withheld_from_forks
 from cluster.embedded.machine import CheckedMachine
 from cluster.embedded.member import LocalMember, Machine
 from cluster.embedded.peer_port import PeerPort, checked_urls, valid_urls
+from cluster.embedded.versions import with_checked_versions
 from cluster.replica import ReplicaConfig
 from cluster.start.assembly import Assembly
 from cluster.start.bootstrap import CannotJoin, InitialCluster
@@ -57,6 +58,8 @@ async def open_member(
     listened = urls if listen is None else checked_urls("listen", listen, has_tls=tls is not None)
     # Only published client URLs prove that a member has run, and so must not vote with an empty directory.
     config = config._replace(name=name, client_urls=config.client_urls or urls)
+    # `remove_member` protects the quorum itself, so that `force` can overrule that.
+    config = with_checked_versions(config)._replace(strict_reconfig=False)
     with closing(DataDir.open(os.fspath(data_dir))) as directory, ExitStack() as withheld:
         withheld.enter_context(withheld_from_forks(directory.descriptors))
         assembly = Assembly(directory, initial, urls, Dialler(contexts), config, StorageConfig())
@@ -80,7 +83,7 @@ async def open_member(
             replica.storage.close()
             await port.stop_listening()
             raise
-        member = LocalMember(state_machine, replica, port)
+        member = LocalMember(state_machine, replica, port, machine)
         try:
             yield member
         finally:

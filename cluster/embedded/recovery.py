@@ -8,6 +8,7 @@ from contextlib import closing
 
 from cluster.embedded.machine import CheckedMachine, Replicable
 from cluster.embedded.peer_port import checked_urls
+from cluster.embedded.versions import with_checked_versions
 from cluster.members.cluster_version import ClusterVersion
 from cluster.recovery import new_cluster
 from cluster.replica import ReplicaConfig
@@ -31,6 +32,7 @@ async def force_new_cluster(
     argument of `open_member`, because a forgotten one would remove the new members at each restart.
     """
     machine, path = CheckedMachine(state_machine), os.fspath(data_dir)
+    config = with_checked_versions(config)
     urls = () if url is None else checked_urls("url", url, has_tls="https://" in str(url))
     no_data = ValueError(f"data_dir {path} has no data: expected the directory of a member that has run")
     if not RealDisk().exists(path):

@@ -68,7 +68,9 @@ class ClusterVersion:
     """`current` is the cluster's version after the last applied entry, and `text` the same as a text. `own` is the
     version of this program, and `program` its full text."""
 
-    def __init__(self, program: str = str(FIRST), since: Callable[[Any], Version] = known_from_the_start) -> None:
+    def __init__(
+        self, program: str = str(FIRST), since: Callable[[Any], Version | str] | str = known_from_the_start
+    ) -> None:
         """`since` returns the first version with a command. It raises ValueError for one that no version can apply."""
         self.program = program
         self.own = Version.parse(program)
@@ -89,11 +91,16 @@ class ClusterVersion:
         """A cluster without an id gets one when its version rises."""
         self.history = random_id if self.history else 0
 
+    def _needed_by(self, command: Any) -> Version:
+        since = self._since
+        needed = since if isinstance(since, str) else since(command)
+        return Version.parse(needed) if isinstance(needed, str) else needed
+
     def refusal(self, command: Any) -> NotCapable | None:
         """The error for a command that must not be proposed yet."""
         if self.is_newest:
             return None
-        needed = self._since(command)
+        needed = self._needed_by(command)
         return NotCapable(str(needed), str(self.current)) if needed > self.current else None
 
     def can_apply(self, commands: list[Any], *, is_current: bool) -> bool:
@@ -101,7 +108,7 @@ class ClusterVersion:
         version, up to that of this program."""
         newest = self.current if is_current else self.own
         try:
-            return max([FIRST, *map(self._since, commands)]) <= newest
+            return max([FIRST, *map(self._needed_by, commands)]) <= newest
         except ValueError:
             return False
 

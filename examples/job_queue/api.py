@@ -24,7 +24,7 @@ async def respond(member: Member, method: str, path: str, query: dict[str, str],
         return response or (404, {"error": f"no endpoint for {method} {path}"})
     except ValueError as error:
         return 400, {"error": str(error)}
-    except (Conflict, cluster.MembershipError) as error:
+    except (Conflict, cluster.MembershipError, cluster.Unhealthy) as error:
         return 409, {"error": str(error)}
     except cluster.ClusterError as error:  # the command may still be applied, and all of them can be retried
         return 503, {"error": str(error)}
@@ -39,6 +39,8 @@ async def _for_jobs(member: Member, route: list[str], query: dict[str, str], bod
             return 200, await member.propose(["claim", _number(query, "seconds")])
         case ["POST", "jobs", id_, "done"]:
             return 200, await member.propose(["finish", id_, _number(query, "attempt")])
+        case ["POST", "jobs", id_, "retry"]:
+            return 200, await member.propose(["retry", id_])
         case ["GET", "jobs"]:
             return 200, (await member.read()).counts()
         case ["GET", "jobs", id_]:
@@ -57,9 +59,11 @@ async def _for_operators(member: Member, route: list[str], body: bytes) -> Respo
             await member.remove_member(name)
         case ["POST", "snapshot"]:
             await member.snapshot()
+        case ["POST", "resign"]:
+            await member.resign()
         case _:
             return None
-    return 200, {"leader": member.leader, "members": member.peers}
+    return 200, {"leader": member.leader, "members": member.peers, "version": str(member.version)}
 
 
 def _number(query: dict[str, str], name: str) -> int:

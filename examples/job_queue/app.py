@@ -25,7 +25,7 @@ from urllib.parse import parse_qsl
 import cluster
 
 from .api import MAX_BODY_BYTES, Member, respond
-from .jobs import Jobs
+from .jobs import VERSION, Jobs, since
 
 REQUEUE_SECONDS = 0.5
 
@@ -60,6 +60,7 @@ async def running_member() -> AsyncIterator[Member]:
     name = _setting("NAME")
     peers = {peer: url for peer, _, url in (item.partition("=") for item in _setting("PEERS").split(","))}
     directory = Path(os.environ.get("DATA_DIR", name))
+    snapshot_count = int(os.environ.get("SNAPSHOT_COUNT", "100000"))
     os.makedirs(directory, mode=0o700, exist_ok=True)
     with closing(Jobs(directory / "jobs.sqlite")) as jobs:
         async with cluster.open_member(
@@ -69,7 +70,7 @@ async def running_member() -> AsyncIterator[Member]:
             data_dir=directory / "raft",
             listen=os.environ.get("LISTEN"),
             join=os.environ.get("JOIN") == "1",
-            config=cluster.ReplicaConfig(snapshot_count=int(os.environ.get("SNAPSHOT_COUNT", "100000"))),
+            config=cluster.ReplicaConfig(version=VERSION, since=since, snapshot_count=snapshot_count),
         ) as member:
             requeueing = asyncio.create_task(requeue_expired_claims(member))
             requeueing.add_done_callback(stop_server)

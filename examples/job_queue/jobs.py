@@ -2,6 +2,9 @@
 
 A job is `waiting`, then `claimed` by a worker for some time, and then `done`. If the time runs out, it waits again. So
 each job is done at least once, and `attempt` tells a late worker from the present one.
+
+This is the program's second release. The first one put a job back without end. Now a job is `failed` after three
+attempts, and the new command `retry` gives it another one. Old logs keep their meaning through `position.version`.
 """
 
 from __future__ import annotations
@@ -30,8 +33,17 @@ SCHEMA = """
 SHOWN = "SELECT id, payload, state, attempt FROM jobs"
 EXPIRED = "state = 'claimed' AND deadline_ns <= ?"
 ROWS_PER_PIECE = 100
+MAX_ATTEMPTS = 3
+"""Like any rule of `apply`, it may change only with a new version."""
+
+VERSION = "0.2"
 
 Job = dict[str, Any]
+
+
+def since(command: Sequence[Any]) -> str:
+    """The first version that knows the command. It is refused until all members have that."""
+    return "0.2" if command[0] == "retry" else "0.1"
 
 
 class Conflict(Exception):
@@ -60,6 +72,11 @@ class Jobs:
     def has_expired_claims(self, now_ns: int) -> bool:
         return self._db.execute(f"SELECT 1 FROM jobs WHERE {EXPIRED}", (now_ns,)).fetchone() is not None
 
+    def digest(self) -> str:
+        """Sums are much quicker than a hash of all rows, and show a job that is missing, or in another state."""
+        query = "SELECT state, count(*), sum(number), sum(number * attempt) FROM jobs GROUP BY state ORDER BY state"
+        return json.dumps([tuple(row) for row in self._db.execute(query)])
+
     # Commands. Their only clock is `position.now_ns`, and each query has a defined order.
 
     def apply(self, commands: Sequence[Any], position: cluster.Position) -> list[Any]:
@@ -83,7 +100,7 @@ class Jobs:
         return self.get(oldest["id"])
 
     def _finish(self, position: cluster.Position, id_: str, attempt: int) -> Job | Conflict | None:
-        query = "UPDATE jobs SET state = 'done' WHERE id = ? AND attempt = ? AND state != 'waiting'"
+        query = "UPDATE jobs SET state = 'done' WHERE id = ? AND attempt = ? AND state IN ('claimed', 'done')"
         if not self._db.execute(query, (id_, attempt)).rowcount:
             return Conflict(f"job {id_!r} has no claim with attempt {attempt}")
         return self.get(id_)
@@ -92,7 +109,15 @@ class Jobs:
         """The term is a fencing token: the command of a deposed leader has no effect."""
         if term != position.raft_term:
             return 0
+        if position.version >= cluster.Version(0, 2):
+            query = f"UPDATE jobs SET state = 'failed' WHERE {EXPIRED} AND attempt >= ?"
+            self._db.execute(query, (position.now_ns, MAX_ATTEMPTS))
         return self._db.execute(f"UPDATE jobs SET state = 'waiting' WHERE {EXPIRED}", (position.now_ns,)).rowcount
+
+    def _retry(self, position: cluster.Position, id_: str) -> Job | Conflict | None:
+        if not self._db.execute("UPDATE jobs SET state = 'waiting' WHERE id = ? AND state = 'failed'", (id_,)).rowcount:
+            return Conflict(f"job {id_!r} has not failed")
+        return self.get(id_)
 
     # Snapshots
 

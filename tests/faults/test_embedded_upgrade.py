@@ -8,8 +8,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+import cluster
 from tests.faults.test_rolling_upgrade import previous, since  # noqa: F401 - a fixture
-from tests.support.embedded import Members
+from tests.support.embedded import Counter, Members
+from tests.support.waiting import until
 
 PROGRAM = """
 import asyncio, json, os, sys, cluster
@@ -34,6 +36,11 @@ asyncio.run(main(*sys.argv[1:]))
 """
 
 
+class Compared(Counter):
+    def digest(self):
+        return self.value
+
+
 @pytest.mark.parametrize("release", since("0.5.0"))
 def test_a_cluster_is_founded_with_both_releases_and_upgraded(previous, tmp_path):  # noqa: F811
     @asynccontextmanager
@@ -53,11 +60,18 @@ def test_a_cluster_is_founded_with_both_releases_and_upgraded(previous, tmp_path
 
     async def scenario():
         async with members, old_member() as propose:
-            new = await members.open("new")
+            new = await members.open("new", Compared(), config=cluster.ReplicaConfig())
             await new.ready()  # so the log has this member's first state
             assert (await propose(1), await new.propose(1)) == (1, 2)
             await new.snapshot()
-            assert await propose(1) == 3
+            await new.resign()
+            assert (await propose(1), new.leader) == (3, "old")
+            members.peers["third"] = members.url()
+            await new.add_member("third", members.peers["third"])
+            await members.open("third", Compared(), join=True)
+            await until(lambda: len(new._node.membership.voters) == 3)
+            await new.remove_member("third")  # the old member counts as present
+            del members.peers["third"]
         async with members:
             old, new = await members.open_all()
             assert (await old.propose(1), await new.propose(1)) == (4, 5)

@@ -7,7 +7,9 @@ from http.client import HTTPConnection, HTTPException
 
 import pytest
 
+from cluster import Position, Version
 from etcdpy.testing.process import Process
+from examples.job_queue.jobs import Jobs
 from tests.support.cluster import eventually
 from tests.support.documentation import ROOT
 from tests.support.ports import free_port
@@ -39,6 +41,17 @@ class Server(Process):
         return value
 
 
+def test_only_commands_of_the_second_release_let_a_job_fail(tmp_path):
+    with closing(Jobs(tmp_path / "old")) as old, closing(Jobs(tmp_path / "new")) as new:
+        commands = [["add", "mail", ""], *[["claim", 0], ["requeue", 1]] * 3]
+        old.apply(commands, Position(2, 1, 0, Version(0, 1)))
+        new.apply(commands, Position(2, 1, 0, Version(0, 2)))
+        assert (old.counts(), new.counts()) == ({"waiting": 1}, {"failed": 1})
+        assert old.digest() != new.digest()
+        new.apply([["retry", "mail"]], Position(3, 1, 0, Version(0, 2)))
+        assert old.digest() == new.digest()
+
+
 def test_no_job_is_lost_or_doubled(tmp_path):
     def start(name, **variables):
         servers[name] = Server(name, tmp_path, peers, **variables)
@@ -58,6 +71,10 @@ def test_no_job_is_lost_or_doubled(tmp_path):
         eventually(lambda: all("snapshot made" in one.log_text for one in servers.values()), "snapshots")
 
         leader = servers[eventually(lambda: servers["a"].ask("GET", "/members")["leader"], "a leader")]
+        leader.ask("POST", "/jobs/0/retry", status=409)
+        moved = leader.ask("POST", "/resign")
+        assert (moved["version"], moved["leader"] != leader.name) == ("0.2.0", True)
+        leader = servers[moved["leader"]]
         leader.kill()
         other = next(one for one in servers.values() if one is not leader)
         assert other.ask("GET", "/jobs") == {"done": 1, "waiting": 24}

@@ -46,3 +46,10 @@ def from_the_guide(chapter, name):
     names = {"__name__": "guide"}
     exec(documentation.examples("docs/raft.md", "python", chapter=chapter)[0], names)
     return names[name]
+
+
+async def leader_first(running):
+    """The members, once all have caught up."""
+    for one in running:
+        await one.ready()
+    return sorted(running, key=lambda one: not one.is_leader)

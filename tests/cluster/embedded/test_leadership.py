@@ -6,7 +6,7 @@ import contextlib
 import pytest
 
 import cluster
-from tests.support.embedded import Counter, Members, from_the_guide
+from tests.support.embedded import Counter, Members, from_the_guide, leader_first
 from tests.support.waiting import until
 
 
@@ -101,5 +101,92 @@ def test_a_block_that_swallows_its_cancellation_still_ends_with_the_loss(tmp_pat
             with pytest.raises(cluster.LeadershipLost):
                 await swallow(a, tasks)
             assert not asyncio.current_task().cancelling()
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.long
+def test_the_leadership_finds_the_only_member_whose_work_succeeds(tmp_path, caplog):
+    lead = from_the_guide("Work that only the leader does", "lead")
+
+    async def scenario():
+        async def fail(term):
+            raise OSError("no mail server")
+
+        async def work(term):
+            terms.append(term)
+            await asyncio.Future()
+
+        terms = []
+        async with Members(tmp_path, "abc") as members:
+            *broken, good = await leader_first(await members.open_all())
+            tasks = [asyncio.create_task(lead(one, work if one is good else fail)) for one in (*broken, good)]
+            await until(lambda: terms)
+            for count in (1, 2):  # the second time, no task is left on the others
+                await good.resign()
+                await until(lambda count=count: len(terms) > count)
+            assert terms == sorted(set(terms))
+        results = await asyncio.gather(*tasks, return_exceptions=True)
+        assert list(map(type, results)) == [OSError, OSError, cluster.Stopped]
+
+    asyncio.run(scenario())
+    assert "OSError: no mail server" in caplog.text
+
+
+@pytest.mark.parametrize("names", ["a", "abc"])
+@pytest.mark.long
+def test_work_that_fails_everywhere_is_retried_with_a_growing_backoff(tmp_path, names):
+    async def fail_three_times(member):
+        times = []
+        while len(times) < 3:
+            with contextlib.suppress(OSError):
+                async with member.leadership():
+                    times.append(asyncio.get_running_loop().time())
+                    raise OSError
+        return times
+
+    async def scenario():
+        async with Members(tmp_path, names) as members:
+            for first, second, third in await asyncio.gather(*map(fail_three_times, await members.open_all())):
+                assert second - first >= 0.3
+                assert third - second >= 0.6
+
+    asyncio.run(scenario())
+
+
+def test_resign_works_outside_and_inside_a_block(tmp_path):
+    async def scenario():
+        async with Members(tmp_path, "ab") as members:
+            first, second = await leader_first(await members.open_all())
+            await second.resign()
+            assert first.is_leader
+            await first.resign()
+            assert (first.is_leader, second.is_leader) == (False, True)
+            with pytest.raises(cluster.LeadershipLost):
+                async with second.leadership():
+                    await second.resign()
+            await until(lambda: first.is_leader)
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.long
+def test_a_member_whose_task_has_failed_at_the_loss_does_not_lead_idly_later(tmp_path):
+    async def fail_at_the_loss(member):
+        async with member.leadership():
+            member._node.transfer_leadership()
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Future()
+            raise OSError("no cleanup")
+
+    async def scenario():
+        async with Members(tmp_path, "ab") as members:
+            first, second = await leader_first(await members.open_all())
+            with pytest.raises(OSError, match="no cleanup"):
+                await fail_at_the_loss(first)
+            await until(lambda: second.is_leader)
+            await second.resign()
+            async with second.leadership():
+                assert not first.is_leader
 
     asyncio.run(scenario())

@@ -6,6 +6,7 @@ import logging
 import os
 import shutil
 import threading
+import traceback
 from contextlib import closing
 
 import pytest
@@ -230,3 +231,58 @@ def test_a_slow_dump_is_logged(tmp_path, caplog, monkeypatch):
     monkeypatch.setattr("cluster.embedded.machine.SLOW_DUMP_SECONDS", 0)
     asyncio.run(scenario())
     assert "add freeze to the state machine state_machine=Counter" in caplog.text
+
+
+@pytest.mark.parametrize("is_quick", [True, False])
+def test_a_stop_makes_a_snapshot_without_freeze_if_that_is_quick(tmp_path, monkeypatch, is_quick):
+    class Endless(Counter):
+        def dump(self):
+            yield from super().dump()
+            while self.value:
+                yield b" "
+
+    async def scenario():
+        async with Members(tmp_path, "a") as members:
+            await (await members.open("a", Counter() if is_quick else Endless())).propose(5)
+        async with members:
+            a = await members.open("a", loaded := Counter())
+            assert loaded.value == (5 if is_quick else 0)
+            assert (await a.read()).value == 5
+
+    monkeypatch.setattr("cluster.embedded.member.LAST_DUMP_SECONDS", 60 if is_quick else 0.02)
+    asyncio.run(scenario())
+
+
+def test_a_stop_takes_its_time_if_the_memory_has_the_only_copy(tmp_path, monkeypatch):
+    async def scenario():
+        async with Members(tmp_path, "a") as members:
+            await (await members.open("a")).propose(5)
+            shutil.rmtree(tmp_path / "a/member/snap")
+        async with members:
+            assert await (await members.open("a")).propose(1) == 6
+
+    monkeypatch.setattr("cluster.embedded.member.LAST_DUMP_SECONDS", -1)
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("method", ["load", "version_restored", "dump_bytes"])
+def test_a_method_that_stops_a_new_member_shows_its_traceback(tmp_path, caplog, method):
+    def read_header(*_):
+        return {}["format"] if is_open else None
+
+    async def scenario():
+        async with Members(tmp_path, "a") as members:
+            a = await members.open("a")
+            await a.propose(1)
+            members.peers["b"] = members.url()
+            await a.add_member("b", members.peers["b"])
+            await a.snapshot()
+            b = await members.open("b", type("Failing", (Counter,), {method: read_header})(), join=True)
+            is_open.append(True)
+            with pytest.raises(KeyError) as failed:
+                await b.wait()
+            assert "in read_header" in "".join(traceback.format_exception(failed.value))
+
+    is_open = []
+    asyncio.run(scenario())
+    assert "in read_header" in caplog.text.partition("member stopped: KeyError('format')")[2]

@@ -1,0 +1,90 @@
+"""Members with `digest` notice when their states differ."""
+
+import asyncio
+
+import pytest
+
+import cluster
+from cluster.embedded import comparison
+from tests.support.embedded import Counter, Members, leader_first
+from tests.support.waiting import until
+
+
+class Compared(Counter):
+    digests = 0
+
+    def __init__(self, price=1):
+        self.price = price
+
+    def apply(self, commands, position):
+        return super().apply([self.price * amount for amount in commands], position)
+
+    def digest(self):
+        self.digests += 1
+        return self.value
+
+
+@pytest.fixture(autouse=True)
+def _often(monkeypatch):
+    monkeypatch.setattr(comparison, "INTERVAL_TIMEOUTS", 1)
+
+
+def test_a_member_that_replays_with_another_meaning_stops_and_a_corrected_one_goes_on(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(comparison, "INTERVAL_TIMEOUTS", 10**6)
+
+    async def scenario():
+        with monkeypatch.context() as killed:
+            killed.setattr("cluster.embedded.member.LAST_DUMP_SECONDS", -1)
+            async with Members(tmp_path, "abc") as members:
+                running = await leader_first([await members.open(name, Compared(10)) for name in "abc"])
+                await running[0].propose(10)
+        async with members:
+            await leader_first([await members.open(name, Compared(10)) for name in "ab"])
+            async with Members(tmp_path, "") as wrong:
+                c = await wrong.open("c", Compared(12), peers=members.peers)
+                with pytest.raises(cluster.StateDiffers, match="its digest is 120, and theirs is 100"):
+                    await c.wait()
+            assert await (await members.open("c", Compared(10))).propose(1) == 110
+
+    asyncio.run(scenario())
+    assert "member stopped: this member's state differs" in caplog.text
+
+
+@pytest.mark.long
+def test_under_commands_equal_members_go_on_and_a_leader_that_drifts_stops(tmp_path):
+    async def scenario():
+        async def write(is_over):
+            while not is_over():
+                await asyncio.gather(*(one.propose(1) for one in followers))
+
+        async with Members(tmp_path, "abc") as members:
+            states = {name: Compared() for name in "abc"}
+            states["a"].value = 7  # founders may differ
+            leader, *followers = await leader_first([await members.open(*item) for item in states.items()])
+            await write(lambda: min(state.digests for state in states.values()) >= 2)
+            (await leader.read()).value += 1
+            ended = asyncio.create_task(leader.wait())
+            await write(ended.done)
+            assert isinstance(ended.exception(), cluster.StateDiffers)
+            assert len({(await one.read()).value for one in followers}) == 1
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.long
+def test_without_a_majority_or_a_valid_digest_members_only_log(tmp_path, caplog):
+    async def scenario():
+        async with Members(tmp_path, "abc") as members:
+            states = {"a": Compared(1), "b": Compared(2), "c": Compared(1)}
+            states["c"].digest = lambda: {1}
+            running = await leader_first([await members.open(*item) for item in states.items()])
+            await running[0].propose(1)
+            await until(lambda: caplog.text.count("no majority agrees") >= 2 and "digest gave {1}" in caplog.text)
+            assert sorted([(await one.read()).value for one in running]) == [1, 1, 2]
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize(("digests", "right"), [("xxy", "x"), ("xy", None), ("xyzxx", None), ("xxyyy", "x")])
+def test_learners_and_absent_voters_make_no_majority(digests, right):
+    assert comparison.majority_digest(dict(enumerate(digests)), voters=[0, 1, 2]) == right
