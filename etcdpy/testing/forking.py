@@ -80,13 +80,20 @@ class Fork:
 
 
 class Template:
-    """The process that has imported these modules. It ends with this one, and then kills its forks."""
+    """The process that has imported these modules. It ends with this one, and then kills its forks. They are in its
+    own session, where no Ctrl-C of the terminal reaches them."""
 
     def __init__(self, modules: Sequence[str]) -> None:
         self._requests, theirs = _socket_pair()
         command = [sys.executable, "-P", "-m", "etcdpy.testing.template", *modules]
         with theirs:  # the streams of this process may belong to one test's capture
-            self._process = Popen(command, stdin=theirs.fileno(), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            self._process = Popen(
+                command,
+                stdin=theirs.fileno(),
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                start_new_session=True,
+            )
         self.modules = modules
         self._forks: list[Fork] = []
         atexit.register(self.close)

@@ -40,12 +40,14 @@ class Process:
         if self.is_running:
             return
         self.kill()  # if it has ended by itself, the reaper must forget its id
+        reaping = reaper()  # it starts first, because nothing else would end the program
         with self.log.open("ab") as log:
             self._process = self._launch(log)
-        reaper().process_began(self.pid)
+            reaping.process_began(self.pid)
 
     def _launch(self, log: BinaryIO) -> subprocess.Popen[bytes] | Fork:
-        return subprocess.Popen(self.command, stdout=log, stderr=log, env=self.environment)
+        """In its own session, because a test run can outlive a Ctrl-C, as at the prompt of pdb."""
+        return subprocess.Popen(self.command, stdout=log, stderr=log, env=self.environment, start_new_session=True)
 
     def kill(self) -> None:
         """Ends it without a warning, as `kill -9` does."""

@@ -23,10 +23,12 @@ for line in sys.stdin:
     else:
         left.pop(what, None)
 for what, kind in left.items():
-    try:
-        os.kill(int(what), signal.SIGKILL) if kind == "process" else None
-    except ProcessLookupError:
-        pass
+    if kind == "process":
+        for kill in (os.killpg, os.kill):  # its group has its children; a fork of the template has no group
+            try:
+                kill(int(what), signal.SIGKILL)
+            except (ProcessLookupError, PermissionError):
+                pass
 for what, kind in left.items():
     if kind == "folder":
         shutil.rmtree(what, ignore_errors=True)

@@ -53,7 +53,6 @@ def serve() -> list[int]:
     signal.set_wakeup_fd(waker.fileno())
     signal.pthread_sigmask(signal.SIG_SETMASK, ())  # the thread that has started us may have blocked some
     signal.signal(signal.SIGCHLD, lambda *_: None)
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # after Ctrl-C, the test run still asks for exit codes
     with requests, woken, waker, selectors.SelectSelector() as selector:
         selector.register(requests, selectors.EVENT_READ)
         selector.register(woken, selectors.EVENT_READ)

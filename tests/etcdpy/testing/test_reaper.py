@@ -22,7 +22,7 @@ from etcdpy.testing import Cluster
 
 cluster = Cluster(members=2)
 for member in cluster.members:
-    member.command = ["setsid", "sleep", "1000"]  # signals for the test run's group don't reach it
+    member.command = ["sleep", "1000"]
     member.start()
 print(*[member.pid for member in cluster.members], cluster.directory, flush=True)
 input()
@@ -46,6 +46,28 @@ def test_nothing_is_left_of_a_test_run_that_was_killed(number: int) -> None:
         os.killpg(run.pid, number)
     eventually(lambda: all(is_gone(int(pid)) for pid in pids), "end of the members")
     eventually(lambda: not Path(directory).exists(), "end of their files")
+
+
+DEBUGGED = """
+import os, signal
+from etcdpy.testing import Cluster
+
+cluster = Cluster(members=2)
+cluster.members[0].forks = False
+with cluster, cluster.client_v3(timeout=20) as etcd:
+    signal.signal(signal.SIGINT, lambda *_: None)
+    os.killpg(0, signal.SIGINT)
+    assert os.getpgid(0) not in [os.getpgid(member.pid) for member in cluster.members]
+    etcd.put("/needs", "both members")
+    print(*[member.pid for member in cluster.members], flush=True)
+    os.killpg(0, signal.SIGKILL)
+"""
+
+
+def test_members_outlive_a_ctrl_c_in_a_debugger_but_not_the_test_run() -> None:
+    pids = subprocess.run([sys.executable, "-c", DEBUGGED], stdout=subprocess.PIPE, process_group=0).stdout.split()
+    assert len(pids) == 2
+    eventually(lambda: all(is_gone(int(pid)) for pid in pids), "end of the members")
 
 
 def test_threads_can_start_and_end_members_at_the_same_time() -> None:
