@@ -13,8 +13,9 @@ from typing import Generic, Self, TypeVar
 from etcdpy.base.daemon_threads import start_thread
 from etcdpy.client.blocking.connections import Connections, Interrupted
 from etcdpy.client.errors import ClientClosed, EtcdError, LeaseLost
+from etcdpy.client.flow import now
 from etcdpy.client.recipes import counter, queue
-from etcdpy.client.recipes.keeping import Keeping
+from etcdpy.client.recipes.keeping import Keeping, acquire_seconds
 from etcdpy.client.recipes.lock import Lock
 from etcdpy.client.signals import is_from_signal_handler
 
@@ -32,6 +33,8 @@ class Held(Generic[Kept]):
         self._turn = threading.Lock()
         self._inside = 0
         """The id of the process that has the turn."""
+        self._holder = 0
+        """The same, but only from when it has got the key until it begins to release it."""
         self._ended = threading.Event()
 
     @property
@@ -40,37 +43,52 @@ class Held(Generic[Kept]):
         return self._keeping.held
 
     def __enter__(self) -> Self:
+        self._acquire(None)
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None) -> None:
+        try:
+            self._release()
+        except (LeaseLost, ClientClosed):
+            if error is None:
+                raise
+
+    def _acquire(self, seconds: float | None) -> None:
+        """Raises TimeoutError after these seconds, or without them after the lock's own `wait`."""
         if self._inside not in (0, os.getpid()):  # the parent ends its turn only in its own memory
             self._turn, self._inside = threading.Lock(), 0
-        wait = self._keeping.wait
+        keeping, began = self._make(), now()
+        wait = keeping.wait if seconds is None else seconds
         if not self._turn.acquire(timeout=-1 if wait is None else min(max(wait, 0.0), threading.TIMEOUT_MAX)):
             raise TimeoutError(f"{self._keeping.key} is held by another thread, and was not free within {wait} s")
         self._inside = os.getpid()
         try:
-            self._begin()
+            if seconds is not None:
+                keeping.wait_until(began + seconds)
+            self._begin(keeping)
         except BaseException:
             self._end_turn()
             raise
-        return self
+        self._holder = os.getpid()
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None) -> None:
-        if self._inside != os.getpid():
-            return
+    def _release(self) -> bool:
+        """Returns False if this process has nothing to release."""
+        holder, self._holder = self._holder, 0
+        if holder != os.getpid():
+            return False
         self._ended.set()
         try:
             self._end()
-        except (LeaseLost, ClientClosed):
-            if error is None:
-                raise
         finally:
             self._end_turn()
+        return True
 
     def _end_turn(self) -> None:
         self._inside = 0
         self._turn.release()
 
-    def _begin(self) -> None:
-        self._keeping, self._ended = self._make(), threading.Event()
+    def _begin(self, keeping: Kept) -> None:
+        self._keeping, self._ended = keeping, threading.Event()
         self._keeping.on_disowned = self._ended.set
         candidates = self._connections.candidates
         candidates.add(self._keeping)
@@ -99,7 +117,32 @@ class Held(Generic[Kept]):
             self._connections.run(keeping.keep(), ended)
 
 
-class HeldLock(Held[Lock]):
+class Acquirable(Held[Kept]):
+    """The methods of `threading.Lock`, for code that can't use one block."""
+
+    def acquire(self, blocking: bool = True, timeout: float | None = -1) -> bool:
+        """Returns True with the lock. Returns False if it is not free within `timeout` seconds, or at once with
+        `blocking=False`. Without these, it waits as `with` does, and raises TimeoutError after the lock's `wait`."""
+        seconds = acquire_seconds(blocking, timeout)
+        try:
+            self._acquire(seconds)
+        except TimeoutError as error:
+            if seconds is None or is_from_signal_handler(error):
+                raise
+            return False
+        return True
+
+    def release(self) -> None:
+        """Any thread may call it. Raises RuntimeError unless the lock was acquired, and LeaseLost if it was lost."""
+        if not self._release():
+            raise RuntimeError(f"{self._keeping.key} can't be released, because it is not acquired")
+
+    def locked(self) -> bool:
+        """Whether this object was acquired, and not yet released. Only `held` tells that the lock isn't lost."""
+        return self._holder == os.getpid()
+
+
+class HeldLock(Acquirable[Lock]):
     @property
     def token(self) -> int:
         """A number that is larger than those of all earlier holders."""

@@ -50,6 +50,10 @@ class Keeping:
     def _is_inherited(self) -> bool:
         return self._process != os.getpid()
 
+    def wait_until(self, deadline: float) -> None:
+        """Replaces `wait`. Call it before `begin`."""
+        self.wait = max(deadline - now(), 0.0)
+
     @abstractmethod
     def begin(self) -> Flow[None]: ...
 
@@ -121,3 +125,16 @@ class Keeping:
         """The server starts the TTL when it applies the request, so never before `asked`."""
         self._ends_at = asked + self._ttl
         self._refreshes_at = asked + self._every
+
+
+def acquire_seconds(blocking: bool, timeout: float | None) -> float | None:
+    """The time that the arguments of `threading.Lock.acquire` allow, or None if they set no limit."""
+    if blocking not in (True, False):  # in python-etcd3 and aetcd, the first argument is the timeout
+        raise TypeError(f"blocking {blocking!r}: expected True or False. For a number of seconds, use timeout=")
+    if timeout is None or timeout == -1:
+        return None if blocking else 0.0
+    if not blocking:
+        raise ValueError(f"timeout {timeout!r}: a call with blocking=False can't have one")
+    if not isinstance(timeout, int | float) or not timeout >= 0:
+        raise ValueError(f"timeout {timeout!r}: expected a number of seconds, or -1")
+    return timeout

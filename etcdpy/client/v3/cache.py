@@ -1,4 +1,7 @@
-"""A copy of all keys below a prefix, which a watch keeps current."""
+"""A copy of all keys below a prefix, which a watch keeps current.
+
+A forked child has the copy, but not the thread with the watch. So its first use of the cache reads the keys again, and
+starts its own watch. That doesn't happen at the fork: uWSGI runs no hook there, and most children never read it."""
 
 from __future__ import annotations
 
@@ -7,7 +10,7 @@ import threading
 from abc import abstractmethod
 from collections import deque
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Final, TypeAlias
 
 from etcdpy.client.errors import ClientClosed, EtcdError, HistoryCleared
@@ -35,17 +38,40 @@ class Copying(Following):
         self._items = items
         self._reports = reports
         self._applied: deque[Event | Resync] = deque()
+        self._process = os.getpid()
+        self._is_inherited = False
+
+    def inherit(self, revision: int | None) -> None:
+        """The items are those of a parent process at this revision. None if the fork has interrupted a change."""
+        self._is_inherited = True
+        self._after = -1 if revision is None else revision
 
     def begin(self) -> Flow[None]:
-        self._apply((yield from self._resync()), self._after)
+        try:
+            present = yield from self._resync()
+        except EtcdError as error:
+            if self._after < 0:
+                raise
+            self.error = error  # as in any outage, the cache serves what it has, and `next` resumes from there
+            return
+        if self._is_inherited and self._reports and self._differs_from(present.items):
+            self._applied.append(present)
+        self._apply(present, self._after)
+
+    def _require_own_process(self) -> None:
+        """A greenlet survives a fork, and must not work beside the child's own."""
+        if self._process != os.getpid():
+            raise ClientClosed("this watch belongs to the parent process")
 
     def next(self) -> Flow[Event | Resync]:
+        self._require_own_process()
         while not self._applied:
             try:
                 batch = yield from self._step(float("inf"))
             except EtcdError:
                 yield Sleep(REFUSED_SECONDS)
                 continue
+            self._require_own_process()
             if isinstance(batch, list) and batch:
                 self._after = batch[-1].revision
             self._apply(batch, self._after)
@@ -60,6 +86,9 @@ class Copying(Following):
             items = yield from self._read_all(self._after)
         except HistoryCleared:
             return True
+        return self._differs_from(items)
+
+    def _differs_from(self, items: list[Item]) -> bool:
         return len(items) != len(self._items) or any(self._items.get(item.key) != item for item in items)
 
 
@@ -80,14 +109,23 @@ class BaseCache(Mapping[str, Item]):
         """Nobody sees a part of a transaction."""
         self._process = 0
         """The id of the process that is inside the block."""
-        self.revision = 0
+        self._revision = 0
+        self._is_changing = False
+
+    @property
+    def revision(self) -> int:
         """The cache has all changes up to this revision."""
+        with suppress(EtcdError):
+            self._require_open()
+        return self._revision
 
     @property
     def error(self) -> EtcdError | None:
         """None while the cache follows the store."""
-        if self._process != os.getpid():
-            return ClientClosed("a cache works only inside its `with` block, in the same process, with an open client")
+        try:
+            self._require_open()
+        except EtcdError as error:
+            return error.with_traceback(None)
         return self._copying.error
 
     def __getitem__(self, key: Data) -> Item:
@@ -119,15 +157,27 @@ class BaseCache(Mapping[str, Item]):
             items = self._items.copy()
         return {key: items[key] for key in sorted(items)}
 
-    def _require_open(self) -> None:
-        if self._process != os.getpid() and (error := self.error):
-            raise error
+    @property
+    def _is_inherited(self) -> bool:
+        return self._process not in (0, os.getpid())
 
-    def _start_copying(self) -> Copying:
+    def _require_open(self) -> None:
+        if self._is_inherited:
+            self._take_over()
+        if not self._process:
+            raise ClientClosed("a cache works only inside its `with` block, with an open client")
+
+    @abstractmethod
+    def _take_over(self) -> None:
+        """Makes the cache of a parent process follow the store in this one. Raises EtcdError."""
+
+    def _start_copying(self, *, inherits: bool = False) -> Copying:
         if self._process == os.getpid():
             raise RuntimeError("this cache is already inside a `with` block")
         self._lock = threading.RLock()  # a thread of a parent process may have held the old one
         self._copying = Copying(self._session, self._prefix, self._apply, self._items, self._reports)
+        if inherits:
+            self._copying.inherit(None if self._is_changing else self._revision)
         return self._copying
 
     def _open(self) -> None:
@@ -140,6 +190,7 @@ class BaseCache(Mapping[str, Item]):
 
     def _apply(self, batch: Batch, revision: int) -> None:
         with self._lock:
+            self._is_changing = True
             if isinstance(batch, Resync):
                 self._items.clear()
                 self._items.update((item.key, item) for item in batch.items)
@@ -149,7 +200,7 @@ class BaseCache(Mapping[str, Item]):
                         self._items[event.item.key] = event.item
                     else:
                         self._items.pop(event.item.key, None)
-            self.revision = revision
+            self._revision, self._is_changing = revision, False
         self._notify()
 
     @contextmanager
@@ -165,7 +216,7 @@ class BaseCache(Mapping[str, Item]):
 
     def _has_reached(self, revision: int) -> bool:
         self._require_open()
-        return self.revision >= revision
+        return self._revision >= revision
 
     def _timed_out(self, revision: int, timeout: float | None) -> TimeoutError:
         reason = f": {self.error}" if self.error else ""

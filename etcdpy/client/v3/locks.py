@@ -30,7 +30,7 @@ class Lock(Lease):
         super().__init__(session, ttl, wait)
         self._path = to_bytes("path", path).decode("utf-8", "surrogateescape")
         self._value = to_bytes("value", value)
-        self._patience = seconds_of("wait", wait)
+        seconds_of("wait", wait)  # a bad one is refused before the block
         self._deadline = float("inf")
         self._is_queued = False
         """Another key was ahead. Until then, `wait` doesn't shorten any request: the lock may be free."""
@@ -48,7 +48,7 @@ class Lock(Lease):
     def begin(self) -> Flow[None]:
         """Waits until this client's key is the oldest. Raises TimeoutError, and Unavailable if no member answers at the
         beginning."""
-        self._deadline = now() + self._patience
+        self._deadline = now() + seconds_of("wait", self.wait)
         yield from self._grant(None)
         try:
             yield from self._wait()

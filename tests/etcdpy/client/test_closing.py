@@ -8,8 +8,9 @@ import random
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
+import anyio
 import pytest
 
 from etcdpy import client as v2
@@ -94,6 +95,26 @@ def test_a_holder_is_cancelled_and_its_client_is_closed(cluster, keys_of, api, u
 
     name = new_name()
     asyncio.run(main())
+
+
+@each_use
+@pytest.mark.parametrize("closes", [False, True])
+def test_anyio_cancels_a_holder_and_the_program_ends(cluster, keys_of, api, use, closes):
+    async def hold(task_status):
+        etcd = api.AsyncClient(cluster.endpoints, timeout=60)
+        async with etcd if closes else nullcontext(), block_of(etcd, use, name, AsyncRegistration):
+            task_status.started()
+            await anyio.sleep_forever()
+
+    async def main():
+        async with anyio.create_task_group() as tasks:
+            await tasks.start(hold)
+            assert keys_of(name)
+            tasks.cancel_scope.cancel()
+
+    name = new_name()
+    anyio.run(main)
+    assert keys_of(name) == []
 
 
 @each_use

@@ -148,17 +148,11 @@ V3 = """
 """
 
 
-def test_a_forked_child_of_a_v3_client_has_its_own_connections_and_nothing_else(cluster):
+def test_a_forked_child_of_a_v3_client_has_its_own_connections_and_no_lock(cluster):
     program = """
-        def is_closed(cache):
-            try:
-                len(cache)
-            except ClientClosed:
-                return True
-
         with etcd.lock("/fork3", ttl=60) as lock, etcd.cache("/fork3") as cache, etcd.watch("/child") as watch:
             if (child := os.fork()) == 0:
-                sys.exit(0 if etcd.put("/child", "1") == next(watch).revision and is_closed(cache) > lock.held else 1)
+                sys.exit(0 if etcd.put("/child", "1") == next(watch).revision and cache and not lock.held else 1)
             assert os.waitpid(child, 0)[1] == 0
             assert lock.held and etcd.holder("/fork3").lease == lock.id and next(watch).item.text == "1"
             cache.wait_for(etcd.put("/fork3-", ""), timeout=20)
@@ -181,6 +175,55 @@ def test_a_forked_child_of_a_v3_client_has_its_own_connections_and_nothing_else(
         print("done")
     """
     run(cluster, V3, program)
+
+
+@pytest.mark.parametrize(
+    "patch", ["", pytest.param("import gevent.monkey; gevent.monkey.patch_all()", marks=pytest.mark.long)]
+)
+def test_a_cache_from_before_a_fork_follows_the_store_in_the_child(cluster, patch):
+    program = """
+        import queue
+        from concurrent.futures import ThreadPoolExecutor
+
+        etcd.put("/cached/a", "parent")
+        changes = queue.Queue()
+        with etcd.cache("/cached/", on_change=lambda change: changes.put(change)) as cache, etcd.lock("/own") as lock:
+            if (child := os.fork()) == 0:
+                etcd.put("/cached/a", "before the first read")
+                texts = set(ThreadPoolExecutor(4).map(lambda _: cache["/cached/a"].text, range(4)))
+                assert texts == {"before the first read"} and len(changes.get(timeout=20).items) == 1
+                for text in "12":
+                    assert etcd.put("/cached/a", text) == changes.get(timeout=20).revision
+                assert (cache["/cached/a"].text, cache.error, lock.locked()) == ("2", None, False)
+                sys.exit()
+            assert os.waitpid(child, 0)[1] == 0 and etcd.transaction(when=[lock.guard])
+            cache.wait_for(etcd.put("/cached/a", "3"), timeout=20)
+        print("done")
+    """
+    run(cluster, patch, V3, program)
+
+
+def test_a_child_that_is_forked_in_an_outage_reads_the_parents_copy_and_catches_up(cluster):
+    program = f"""
+        import signal
+
+        etcd.put("/outage", "1")
+        with etcd.cache("/outage") as cache:
+            os.kill({cluster.members[0].pid}, signal.SIGSTOP)
+            if (child := os.fork()) == 0:
+                etcd.session.timeout = 0.2
+                assert cache["/outage"].text == "1" and cache.error
+                etcd.session.timeout = 20
+                os.kill({cluster.members[0].pid}, signal.SIGCONT)
+                cache.wait_for(etcd.put("/outage", "2"), timeout=20)
+                sys.exit(cache["/outage"].text != "2")
+            assert os.waitpid(child, 0)[1] == 0
+        print("done")
+    """
+    try:
+        run(cluster, V3, program)
+    finally:
+        cluster.members[0].resume()
 
 
 def test_a_fork_without_the_hooks_of_python_shares_no_connection(cluster):

@@ -8,8 +8,9 @@ import os
 from typing import Self, TypeVar
 
 from etcdpy.client.aio.connections import Connections
-from etcdpy.client.aio.recipes import AsyncHeld
+from etcdpy.client.aio.recipes import AsyncAcquirable, AsyncHeld
 from etcdpy.client.aio.watch import AsyncChanges
+from etcdpy.client.errors import ClientClosed
 from etcdpy.client.flow import now
 from etcdpy.client.v3 import leases
 from etcdpy.client.v3.cache import BaseCache, Copying, OnChange
@@ -66,7 +67,7 @@ class AsyncHeldLease(_Leased[leases.Lease]):
     """The result of `AsyncClient.lease`."""
 
 
-class AsyncHeldLock(_Leased[Lock]):
+class AsyncHeldLock(_Leased[Lock], AsyncAcquirable[Lock]):
     @property
     def key(self) -> str:
         return self._keeping.key
@@ -116,6 +117,11 @@ class AsyncCache(BaseCache):
                     await self._changed.wait()
         except TimeoutError:
             raise self._timed_out(revision, timeout) from None
+
+    def _take_over(self) -> None:
+        raise ClientClosed(
+            "this cache belongs to an event loop of the parent process: enter it again with `async with`"
+        )
 
     async def _follow(self, watch: AsyncWatch, copying: Copying) -> None:
         try:

@@ -10,7 +10,7 @@ from typing import Final, Self, TypeVar
 
 from etcdpy.base.daemon_threads import start_thread
 from etcdpy.client.blocking.connections import Connections
-from etcdpy.client.blocking.recipes import Held
+from etcdpy.client.blocking.recipes import Acquirable, Held
 from etcdpy.client.blocking.watch import Watch as Changes
 from etcdpy.client.flow import now
 from etcdpy.client.v3 import leases
@@ -75,7 +75,7 @@ class HeldLease(_Leased[leases.Lease]):
     """The result of `Client.lease`."""
 
 
-class HeldLock(_Leased[Lock]):
+class HeldLock(_Leased[Lock], Acquirable[Lock]):
     @property
     def key(self) -> str:
         return self._keeping.key
@@ -105,20 +105,31 @@ class Cache(BaseCache):
         super().__init__(session, prefix, on_change)
         self._connections = connections
         self._changed = threading.Condition()
+        self._fork_locks: dict[int, threading.RLock] = {}
+        """One for each process, because a thread of the parent may have held its lock at the fork."""
 
     def __enter__(self) -> Self:
-        copying = self._start_copying()
+        self._begin(self._start_copying())
+        return self
+
+    def _take_over(self) -> None:
+        with self._fork_locks.setdefault(os.getpid(), threading.RLock()):
+            if self._is_inherited:
+                self._begin(self._start_copying(inherits=True))
+
+    def _begin(self, copying: Copying) -> None:
         self._changed = threading.Condition()
         self._watch = Watch(self._connections, copying)
         self._open()
         self._thread = start_thread(f"etcdpy caches {self._prefix!r}", partial(self._follow, self._watch, copying))
-        return self
 
     def __exit__(self, *_: object) -> None:
         if self._process == os.getpid():
             self._stop(self._copying)
             self._watch.close()
             self._thread.join(JOIN_SECONDS)
+        else:
+            self._process = 0  # a forked child leaves the block, and has never used the cache
 
     def wait_for(self, revision: int, timeout: float | None = None) -> None:
         """Waits until the cache has the change with this revision. Raises TimeoutError."""
