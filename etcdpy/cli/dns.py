@@ -14,6 +14,7 @@ import click
 from etcdpy.cli.clients import async_client_of
 from etcdpy.cli.connecting import connects, print_warnings
 from etcdpy.cli.etcdctl.connection import Target
+from etcdpy.cli.parameter_type import ParamType
 from etcdpy.cli.serving import collect_garbage, metrics_listen, monitored, until_stopped
 from etcdpy.client import AsyncClient
 from etcdpy.registry.addresses import own_address, own_address_async
@@ -35,7 +36,7 @@ from etcdpy.registry.monitoring import Listen, Metric, Monitor, copy_metrics
 from etcdpy.server.process import descriptors
 
 
-class _AddressType(click.ParamType[Address]):
+class _AddressType(ParamType[Address]):
     name = "IP:PORT"
 
     def convert(self, value: str | Address, param: click.Parameter | None, ctx: click.Context | None) -> Address:
@@ -45,7 +46,7 @@ class _AddressType(click.ParamType[Address]):
             self.fail(str(error), param, ctx)
 
 
-class _UpstreamType(click.ParamType[Address | Path]):
+class _UpstreamType(ParamType[Address | Path]):
     name = "IP:PORT|FILE"
 
     def convert(

@@ -43,6 +43,16 @@ class Commands(click.Group):
         super().__init__(name, help=help, context_settings={"help_option_names": ["-h", "--help"]})
         self._modules = modules
 
+    def invoke(self, context: click.Context) -> object:
+        try:
+            return super().invoke(context)
+        except click.BadParameter as error:
+            # If an option's type is a function, older versions of click show only the value, without the reason.
+            is_function = error.param is not None and isinstance(error.param.type, click.types.FuncParamType)
+            if is_function and isinstance(error.__context__, ValueError) and not error.__suppress_context__:
+                raise click.BadParameter(str(error.__context__), error.ctx, error.param) from None
+            raise
+
     def list_commands(self, context: click.Context) -> list[str]:
         return list(self._modules)
 

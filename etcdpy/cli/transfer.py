@@ -6,6 +6,7 @@ also has its `ttl` in seconds. All lines show the state of the same moment. Dire
 from __future__ import annotations
 
 import asyncio
+import io
 import json
 import sys
 from collections.abc import Callable
@@ -61,7 +62,8 @@ def import_(target: Target, file: IO[bytes]) -> None:
     import begins. The file may also be a saved response of `/v2/keys?recursive=true`, or its node.
     """
     nodes = read_nodes(file.read())
-    with click.progressbar(length=len(nodes), label="Keys", file=sys.stderr, hidden=not sys.stderr.isatty()) as bar:
+    screen = sys.stderr if sys.stderr.isatty() else io.StringIO()  # click has `hidden` only since 8.2
+    with click.progressbar(length=len(nodes), label="Keys", file=screen) as bar:
         asyncio.run(_write(target, nodes, bar.update))
     click.echo(f"Imported {len(nodes)} keys")
 

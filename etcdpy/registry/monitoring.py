@@ -9,10 +9,11 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from typing import Final, NamedTuple, Self, TypeAlias
 
 from aiohttp import web
-from prometheus_client import CONTENT_TYPE_PLAIN_0_0_4, CollectorRegistry, ProcessCollector, generate_latest
+from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
+from etcdpy.base.metrics_format import METRICS_CONTENT_TYPE
 from etcdpy.base.system import keep_alive_options
 from etcdpy.registry.instance import split_port, with_port
 from etcdpy.registry.loading import Loader
@@ -100,7 +101,7 @@ def monitoring(metrics: Callable[[], Iterable[Metric]], why_not_ready: Callable[
     registry = registry_of(metrics)
 
     async def show_metrics(_: web.Request) -> web.Response:
-        return web.Response(body=generate_latest(registry), headers={"Content-Type": CONTENT_TYPE_PLAIN_0_0_4})
+        return web.Response(body=generate_latest(registry), headers={"Content-Type": METRICS_CONTENT_TYPE})
 
     async def show_readiness(_: web.Request) -> web.Response:
         reason = why_not_ready()

@@ -15,12 +15,13 @@ from etcdpy.cli.etcdctl.command import Flag, take_flags
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.etcdctl.program import DEFAULT_ENDPOINTS
 from etcdpy.cli.flags import in_spelling_of_click
+from etcdpy.cli.parameter_type import ParamType
 from etcdpy.cli.v3.output import FORMATS
 from etcdpy.client import EtcdError
 from etcdpy.client.v3.values import key_range as range_of
 
 
-class _Number(click.ParamType[int]):
+class _Number(ParamType[int]):
     """Unlike `IntRange`, it doesn't print its limits in the help."""
 
     name = "N"

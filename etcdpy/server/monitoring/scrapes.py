@@ -12,9 +12,10 @@ from functools import partial
 from typing import Final
 
 from prometheus_client import GCCollector, ProcessCollector
-from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
+from prometheus_client.exposition import generate_latest
 from prometheus_client.registry import Collector, CollectorRegistry
 
+from etcdpy.base.metrics_format import METRICS_CONTENT_TYPE
 from etcdpy.server.http.request import Request
 from etcdpy.server.http.responses import Response
 from etcdpy.server.process.work import Work
@@ -41,7 +42,7 @@ class Scrapes:
                 self._begun += 1
                 self._text = await self._make_text(request.work)
                 self._finished = self._begun
-            return Response(200, f"Content-Type: {CONTENT_TYPE_PLAIN_0_0_4}\r\n", self._text)
+            return Response(200, f"Content-Type: {METRICS_CONTENT_TYPE}\r\n", self._text)
 
     async def _make_text(self, work: Work) -> bytes:
         """Each collector is a small job. One large job would wait for all large reads, again before each step."""

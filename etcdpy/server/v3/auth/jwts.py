@@ -27,6 +27,8 @@ from etcdpy.server.v3.errors import INVALID_TOKEN, RequestError
 log = logging.getLogger(logger_name(__name__))
 
 MAX_REVISION: Final = (1 << 63) - 1
+_CURVES: Final = {"ES256": "secp256r1", "ES384": "secp384r1", "ES512": "secp521r1"}
+"""Older versions of PyJWT take a key of any curve."""
 _UNUSABLE: Final = (ValueError, TypeError, UnsupportedAlgorithm, PyJWTError)
 
 
@@ -60,7 +62,10 @@ class Jwts:
         if not path:
             return None
         try:
-            return self._jws.get_algorithm_by_name(self._method).prepare_key(load(Path(path).read_bytes()))
+            key = self._jws.get_algorithm_by_name(self._method).prepare_key(load(Path(path).read_bytes()))
+            if (curve := _CURVES.get(self._method)) and key.curve.name != curve:
+                raise ValueError(f"its curve is {key.curve.name}, not {curve}")
+            return key
         except OSError as error:
             raise OSError(f"--auth-token: cannot read {option}={path}: {error.strerror}") from None
         except _UNUSABLE as error:
