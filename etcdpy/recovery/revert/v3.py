@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, cast
 
 from etcdpy.client.errors import InvalidRequest, LeaseLost, PermissionDenied, Unavailable, UnknownOutcome
 from etcdpy.client.v3 import AsyncClient, Delete, Get, Item, Key, Put
@@ -136,7 +136,7 @@ class Writer:
         """A key that is as wanted counts as done: an earlier attempt has written it, or its lease has deleted it."""
         reading = await self._etcd.transaction(then=[Get(change.key) for change in batch])
         rest = []
-        for change, found in zip(batch, reading.results, strict=True):
+        for change, found in zip(batch, cast("list[Item | None]", reading.results), strict=True):
             if _revision(found) == _revision(change.present):
                 rest.append(change)
             elif same_item(found, change.wanted):

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
 from etcdpy.client.flow import now
 from etcdpy.client.v3 import Client, Delete, EtcdError, Get, InvalidRequest, Item, Key, LeaseLost, PermissionDenied, Put
@@ -135,10 +135,11 @@ class LeasedKeys:
             self._write(keys[len(keys) // 2 :], wanted)
 
     def _try(self, keys: Sequence[str], wanted: Mapping[str, Wanted]) -> None:
-        items = dict(zip(keys, self._etcd.transaction(then=[Get(key) for key in keys]).results, strict=True))
+        found = cast("list[Item | None]", self._etcd.transaction(then=[Get(key) for key in keys]).results)
+        items = dict(zip(keys, found, strict=True))
         changes = {key: change for key in keys if (change := self._change(key, items[key], wanted.get(key)))}
         self._settled |= dict.fromkeys(changes, UNKNOWN)
-        unchanged = [Key(key).mod_revision == (items[key].mod_revision if items[key] else 0) for key in changes]
+        unchanged = [Key(key).mod_revision == (item.mod_revision if (item := items[key]) else 0) for key in changes]
         if changes and not self._etcd.transaction(when=unchanged, then=[*changes.values()]):
             return
         for key, change in changes.items():
