@@ -34,7 +34,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export RUFF_CACHE_DIR := .venv/cache/ruff
 export MYPY_CACHE_DIR := .venv/cache/mypy
 
-.PHONY: help run registry kube test test-unit test-programs test-etcd test-platform test-all programs test-compiled test-faults test-docker test-debian install compiled guided wheel sim sim-mutants check fix docs reference clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-calls bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz soak
+.PHONY: help run registry kube test test-unit test-programs test-etcd test-platform test-oldest test-newest test-all programs test-compiled test-faults test-docker test-debian install compiled guided wheel sim sim-mutants check fix docs reference clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-calls bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz soak
 
 help:
 	@echo 'make run                 start a cluster of three members (HTTPS ports 2379, 22379, 32379)'
@@ -61,6 +61,8 @@ help:
 	@echo 'make test-faults         test power cuts, broken disks, wrong clocks and attacks on the ports'
 	@echo 'make test-docker         test with real Docker daemons on simulated hosts (as root)'
 	@echo 'make test-platform       run the tests that depend on the versions of Python, OpenSSL and Docker'
+	@echo 'make test-oldest         test the main uses with the lowest allowed versions of the dependencies; USES=tests/e2e'
+	@echo 'make test-newest         the same with their newest versions'
 	@echo 'make test-debian         test on another Debian: as an ordinary user, then compiled; SUITE=trixie (as root)'
 	@echo 'make test-all            all of the above, the simulator, jepsen and soak: the check before a release (as root)'
 	@echo 'make sim                 simulate clusters with random faults; SEEDS=500 STEPS=5000, or a single SEED=7'
@@ -137,10 +139,24 @@ test-platform: .venv/ready-dev
 		etcdpy/cli/test_child.py integration/test_https_clients.py integration/test_https_peers.py e2e/test_process.py \
 		e2e/test_readme.py integration/test_no_garbage.py compatibility docker/test_two_hosts.py)
 
+# Users don't have our locked versions. Each run resolves anew, in an environment of its own. The tools of the tests come
+# from .venv, which is last on the path. On a newer Python, the lowest version is the first one that has a wheel for it.
+USES ?= $(addprefix tests/,e2e/test_metrics.py cluster/embedded/test_versions.py $(addprefix etcdpy/, \
+	cli/test_help.py cli/test_v3.py cli/test_top.py cli/test_pki.py cli/test_transfer.py client/test_acquire.py registry/test_listening.py \
+	registry/test_monitoring.py registry/containers/test_daemon.py server/http/test_parser.py server/v3/auth/test_jwts.py))
+test-oldest: RESOLUTION := lowest-direct
+test-newest: RESOLUTION := highest
+test-oldest test-newest: .venv/ready-dev
+	$(BIN)/uv venv --quiet --clear --python $(BIN)/python .venv/$@
+	ETCDPY_COMPILE=0 $(BIN)/uv pip install --python .venv/$@ --resolution $(RESOLUTION) --only-binary :all: --no-binary etcdpy \
+		--editable '.[server,registry]'
+	echo "$$PWD"/.venv/lib/python*/site-packages >"$$(echo .venv/$@/lib/python*/site-packages)/test-tools.pth"
+	.venv/$@/bin/python -m pytest -rfE -p tests.support.old_click -n $(JOBS) --dist loadfile -m 'not long' $(USES)
+
 test-debian:
 	.ci/debian $(SUITE) bash -c '.ci/ordinary-user test && .ci/packages && make test-compiled test'
 
-test-all: check test test-compiled test-programs test-etcd test-faults test-docker test-debian sim jepsen soak
+test-all: check test test-oldest test-newest test-compiled test-programs test-etcd test-faults test-docker test-debian sim jepsen soak
 	DAYS=365 $(PYTEST) tests/faults/aging
 	$(PYTEST) $(FAULT_TESTS) tests/docker -m long
 	COPIES=1000 $(PYTEST) tests/faults/test_harmed_archives.py

@@ -147,7 +147,9 @@ def __dir__() -> list[str]:
     return [*globals(), *_MODULES]
 
 
-def __getattr__(name: str) -> object:
-    if name not in _MODULES:
-        raise AttributeError(f"module 'cluster' has no attribute {name!r}")
-    return getattr(import_module(f"cluster.{_MODULES[name]}"), name)
+if not TYPE_CHECKING:  # a type checker would accept any name
+
+    def __getattr__(name: str) -> object:
+        if name not in _MODULES:
+            raise AttributeError(f"module 'cluster' has no attribute {name!r}")
+        return getattr(import_module(f"cluster.{_MODULES[name]}"), name)

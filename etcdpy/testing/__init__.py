@@ -10,10 +10,12 @@ if TYPE_CHECKING:
 __all__ = ["Cluster", "Member"]
 
 
-def __getattr__(name: str) -> Any:
-    """Imports the modules only when they are used, because pytest imports this package at every start."""
-    if name not in __all__:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from etcdpy.testing import cluster
+if not TYPE_CHECKING:  # a type checker would accept any name
 
-    return getattr(cluster, name)
+    def __getattr__(name: str) -> Any:
+        """Imports the modules only when they are used, because pytest imports this package at every start."""
+        if name not in __all__:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from etcdpy.testing import cluster
+
+        return getattr(cluster, name)

@@ -33,7 +33,8 @@ def test_an_error_keeps_its_class_message_and_attributes(kind):
     error = example_of(kind)
     error.add_note("a note")
     copy = pickle.loads(pickle.dumps(error))
-    assert (type(copy), str(copy), copy.args, vars(copy)) == (kind, str(error), error.args, vars(error))
+    assert (type(copy), str(copy), copy.args) == (kind, str(error), error.args)
+    assert getattr(copy, "__dict__", None) == getattr(error, "__dict__", None)  # compiled classes have none
 
 
 @pytest.mark.parametrize("error", [cluster.Stopped(), cluster.NotCapable("0.2", "0.1"), cluster.CheckpointFailed("x")])

@@ -41,6 +41,13 @@ def test_lock_files_contain_no_host_names_and_paths(name: str) -> None:
     assert not re.search(r"https?:|--(index|extra|find|trusted)|file://|^-|\s/", read(name), re.MULTILINE)
 
 
+def test_each_dependency_of_the_product_has_a_lower_bound() -> None:
+    project = tomllib.loads(read("pyproject.toml"))["project"]
+    extras = project["optional-dependencies"]
+    requirements = [*project["dependencies"], *extras["server"], *extras["registry"]]
+    assert [each for each in requirements if not re.match(r"[\w-]+[>=]=\d", each)] == []
+
+
 def test_all_declared_packages_are_locked() -> None:
     assert declared("checkout", "registry", "server") <= pinned("requirements-run.txt").keys()
     assert declared("run") <= pinned("requirements.txt").keys()

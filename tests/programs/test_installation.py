@@ -1,6 +1,7 @@
 """The package as a user gets it: built from the sdist, and installed in an empty environment outside the checkout.
 The last tests install the wheel of `make wheel`."""
 
+import importlib
 import os
 import re
 import runpy
@@ -18,6 +19,7 @@ import pytest
 
 from etcdpy.base.compiled import SUFFIX, is_fresh
 from etcdpy.cli.main import command_names
+from tests.compatibility.offered import PACKAGES
 from tests.support.ports import first_of_free_ports
 from tools.wheel import pack
 
@@ -177,6 +179,21 @@ def test_the_advice_is_enough_to_run_a_cluster_that_keeps_its_keys(place, tmp_pa
     assert run(etcdpyctl, "get", "/a", cwd=tmp_path, **variables).returncode == 2
 
 
+@pytest.mark.parametrize("checker", ["mypy --strict --python-executable", "pyright --pythonpath"])
+def test_type_checkers_know_all_public_names(dist, place, tmp_path, checker):
+    if "pyright" in checker and not shutil.which("node"):
+        pytest.skip("no `node` on PATH, which pyright needs")
+    install(place, "--no-compile", *(f"{wheel}[server]" for wheel in dist.glob("*.whl")))
+    shutil.copy(Path(__file__).with_name("typed_program.py"), tmp_path)
+    lines = ["# pyright: strict", "# mypy: disallow-any-unimported"]
+    for package in map(importlib.import_module, (*PACKAGES, "etcdpy.client.v3")):
+        names = getattr(package, "__all__", None) or package._MODULES
+        lines += [f"import {package.__name__}", *(f"print({package.__name__}.{name})" for name in names)]
+    (tmp_path / "names.py").write_text("\n".join(lines))
+    command = sys.executable, "-m", *checker.split(), place / "bin/python", "."
+    succeed(*command, cwd=tmp_path, MYPY_CACHE_DIR=".cache", PYRIGHT_PYTHON_IGNORE_WARNINGS="1")  # no look for updates
+
+
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory):
     if not is_fresh(ROOT):
@@ -226,7 +243,7 @@ def test_the_compiled_wheel_works_without_extras(wheel, tmp_path):
     file = succeed(tmp_path / "bin/python", "-c", CLIENT, cwd=tmp_path, PATH="")
     assert file.startswith(str(tmp_path))
     assert file.endswith(f"{SUFFIX}\n")
-    assert " pip install aiohttp " in run(tmp_path / "bin/etcdpy", cwd=tmp_path, PATH="").stderr
+    assert " pip install 'aiohttp>=" in run(tmp_path / "bin/etcdpy", cwd=tmp_path, PATH="").stderr
     assert run(tmp_path / "bin/etcdpyctl", "--endpoints", NOWHERE, "ls", cwd=tmp_path, PATH="").returncode == 2
 
 

@@ -25,7 +25,16 @@ if TYPE_CHECKING:
     from etcdpy.client.v3.aio.recipes import AsyncCache, AsyncHeldLease, AsyncHeldLock, AsyncWatch
     from etcdpy.client.v3.blocking.client import Client
     from etcdpy.client.v3.blocking.recipes import Cache, HeldLease, HeldLock, Watch
-    from etcdpy.client.v3.transactions import Comparison, Delete, Get, Key, Operation, Put, TransactionResult
+    from etcdpy.client.v3.transactions import (
+        Comparison,
+        Delete,
+        Get,
+        Key,
+        Operation,
+        OperationResult,
+        Put,
+        TransactionResult,
+    )
     from etcdpy.client.v3.values import Event, Item, Items, Resync
     from etcdpy.client.values import Member
 
@@ -56,6 +65,7 @@ __all__ = [
     "LeaseLost",
     "Member",
     "Operation",
+    "OperationResult",
     "PermissionDenied",
     "Put",
     "Resync",
@@ -71,7 +81,8 @@ _MODULES = {
     "Member": "values",
     **dict.fromkeys(("AsyncCache", "AsyncHeldLease", "AsyncHeldLock", "AsyncWatch"), "v3.aio.recipes"),
     **dict.fromkeys(("Cache", "HeldLease", "HeldLock", "Watch"), "v3.blocking.recipes"),
-    **dict.fromkeys(("Comparison", "Delete", "Get", "Key", "Operation", "Put", "TransactionResult"), "v3.transactions"),
+    **dict.fromkeys(("Comparison", "Delete", "Get", "Key", "Operation", "Put"), "v3.transactions"),
+    **dict.fromkeys(("OperationResult", "TransactionResult"), "v3.transactions"),
     **dict.fromkeys(("Event", "Item", "Items", "Resync"), "v3.values"),
 }
 """A module is loaded when its name is first used. So only `AsyncClient` loads asyncio."""

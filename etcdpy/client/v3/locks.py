@@ -5,6 +5,8 @@ key before its own. The `token` is the key's `create_revision`, so it is larger 
 
 from __future__ import annotations
 
+from typing import cast
+
 from etcdpy.client.errors import EtcdError, KeyNotFound, LeaseLost, Unavailable
 from etcdpy.client.flow import Flow, Sleep, now
 from etcdpy.client.recipes.keeping import RETRY_SECONDS
@@ -100,7 +102,7 @@ class Lock(Lease):
         result = yield from transact(self._session, [self.guard], [ahead], timeout=self._request_timeout)
         if not result:
             raise LeaseLost("the key is gone", cause=self.key)
-        found: Items = result.results[0]
+        found = cast(Items, result.results[0])
         if not found and self.seconds_left <= self._ttl - self._every:  # a new holder begins with most of its TTL
             asked = now()
             yield from self._refresh()
@@ -112,7 +114,7 @@ class Lock(Lease):
         result = yield from transact(
             self._session, [is_new], [put], [Get(self.key)], timeout=self._request_timeout, idempotent=True
         )
-        self.token = result.revision if result else result.results[0].create_revision
+        self.token = result.revision if result else cast(Item, result.results[0]).create_revision
 
     def _has_key(self) -> Flow[bool]:
         response = yield from read(self._session, key_range(self.key, prefix=False), timeout=self._timeout(self._every))

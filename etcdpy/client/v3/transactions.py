@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, Final, NoReturn
+from typing import Any, Final, NoReturn, TypeAlias
 
 from etcdpy.base.protocol import methods
 from etcdpy.base.protocol.kinds import Fields
@@ -13,6 +13,9 @@ from etcdpy.client.flow import Flow
 from etcdpy.client.v3.codec import to_bytes
 from etcdpy.client.v3.session import Request, Session, has_writes
 from etcdpy.client.v3.values import Data, Item, Items, LeaseOrId, key_range, lease_id, read_item, revision_of
+
+OperationResult: TypeAlias = Item | Items | int | None
+"""`Get` gives an `Item` or None, and with `prefix` `Items`. `Put` and `Delete` give an `int` or a `bool`."""
 
 _TARGETS: Final = {
     "value": "VALUE",
@@ -82,7 +85,7 @@ class Operation(ABC):
     fields: Fields
 
     @abstractmethod
-    def result(self, response: Fields, revision: int) -> object: ...
+    def result(self, response: Fields, revision: int) -> OperationResult: ...
 
 
 class Put(Operation):
@@ -133,7 +136,7 @@ class TransactionResult:
 
     succeeded: bool
     revision: int
-    results: list[Any]
+    results: list[OperationResult]
 
     def __bool__(self) -> bool:
         return self.succeeded
