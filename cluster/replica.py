@@ -108,7 +108,7 @@ class Replica:
         self.membership = Membership(files.metadata.cluster_id)
         version = ClusterVersion(config.version, config.since)
         self.election_seconds = config.election_ticks * config.tick_seconds
-        self._config = config
+        self.config = config
         self._runtime = runtime
         self._clock_file = files.clock_file
         self._checks: list[Callable[[], object]] = []
@@ -297,7 +297,7 @@ class Replica:
         self._must_publish = self.storage.last_index <= LAST_FIRST_INDEX
         if self._must_publish:
             return
-        own = Member(self.id, self._config.name, (), self._config.client_urls)
+        own = Member(self.id, self.config.name, (), self.config.client_urls)
         self.node.publish(own, self._published)
 
     def _published(self, result: ClusterError | None) -> None:
@@ -325,13 +325,13 @@ class Replica:
 
     async def _tick_forever(self) -> None:
         while True:
-            await asyncio.sleep(self._config.tick_seconds)
+            await asyncio.sleep(self.config.tick_seconds)
             self.tick()
 
     def tick(self) -> None:
         self.disk.tick()
         self._handover.tick()
-        self._slow_commands.check(self.node, self._config.tick_seconds)
+        self._slow_commands.check(self.node, self.config.tick_seconds)
         self.node.tick()
         self._first_election.check()
         self._election_retry.check()

@@ -6,6 +6,9 @@ members. None can be past this index before the call arrives, so each one takes 
 
 The digest of a majority of the voters is the right one. With 120, 100 and 120, the second member stops. With 120, 100
 and a member that is down, nobody knows which is right, so both only log an error.
+
+A replayed state is in doubt until its first verdict. So requests wait for that, but only briefly, because it may never
+come. A stop makes no snapshot of such a state, so that a corrected program can replay the log again.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ from cluster.replica import Replica
 log = get_logger(__name__)
 
 COMPARE: Final = "compare-digests"
-"""A call that asks the leader for a round, with the caller's id."""
+"""A call that asks the leader for a round, with the caller's id. The response is True, or None from release 0.6."""
 DIGEST: Final = "digest"
 """A call with an index. The response is None if the member has no digest for it."""
 VERDICT: Final = "digest-verdict"
@@ -34,6 +37,8 @@ VERDICT: Final = "digest-verdict"
 
 INTERVAL_TIMEOUTS: Final = 10
 """The election timeouts between two rounds."""
+PATIENCE_TIMEOUTS: Final = 3
+"""A member that has caught up lets requests wait for its first verdict for this many election timeouts."""
 REST_FACTOR: Final = 100
 """A slow digest makes the rounds rarer, so that it takes at most a hundredth of the time."""
 
@@ -77,12 +82,17 @@ class Round:
 class Comparison:
     """Call `tick` at each tick. A member without `digest` still leads the rounds of the others."""
 
-    def __init__(self, replica: Replica, digest: Callable[[], str | None] | None) -> None:
+    def __init__(self, replica: Replica, digest: Callable[[], str | None] | None, notify: Callable[[], object]) -> None:
+        """`notify` is called when `may_serve` changes between two ticks."""
+        self.is_in_doubt = digest is not None
+        self._patience_ends = inf
+        self._notify = notify
         self._replica = replica
         self._node = replica.node
         self._digest = digest
         self._election_seconds = replica.election_seconds
         self._due_at = inf if digest is None else -inf
+        self._rest_ends = -inf  # after a digest; no member rests while requests wait for a verdict
         self._taken: tuple[int, str | None] = 0, None  # the index and the digest of this member's last round
         self._led: tuple[float, set[int]] = -inf, set()  # the time and the members of the last round that it has led
         self._failure: StateDiffers | None = None
@@ -90,23 +100,38 @@ class Comparison:
         self._node.calls.serve(DIGEST, self._await_index)
         self._node.calls.serve(VERDICT, self._accept_verdict)
 
+    @property
+    def may_serve(self) -> bool:
+        return self._failure is None and (not self.is_in_doubt or monotonic() >= self._patience_ends)
+
     def tick(self) -> None:
-        """Raises StateDiffers. The member then makes no last snapshot, so a corrected program can replay its log."""
+        """Raises StateDiffers."""
         if self._failure is not None:
             raise self._failure
         node = self._node
-        if monotonic() < self._due_at or self._replica.first_state.is_open:
+        is_resting = self.may_serve and monotonic() < self._rest_ends
+        if is_resting or monotonic() < self._due_at or self._replica.first_state.is_open:
             return
-        if node.lead and len(node.reachable()) > 1:
+        if node.lead and (self.is_in_doubt or len(node.reachable()) > 1):
             self._due_at = monotonic() + self._election_seconds
             node.read_index(self._ask_for_round)  # a member that is still catching up might miss the index
 
     def _ask_for_round(self, failure: Exception | None) -> None:
         if failure is None and self._node.lead:
-            self._node.calls.call(self._node.lead, COMPARE, self._replica.id, _ignore)
+            self._patience_ends = min(self._patience_ends, monotonic() + PATIENCE_TIMEOUTS * self._election_seconds)
+            self._node.calls.call(self._node.lead, COMPARE, self._replica.id, self._end_doubt_unless_compared)
+
+    def _end_doubt_unless_compared(self, response: object) -> None:
+        """No verdict follows if the leader's response or this member's digest is None."""
+        if response is None:
+            self._set_doubt(False)
+
+    def _set_doubt(self, is_in_doubt: bool) -> None:
+        self.is_in_doubt = is_in_doubt or self._failure is not None
+        self._notify()
 
     def _lead_round(self, caller: Any, respond: Respond) -> None:
-        respond(None)
+        respond(True)
         began, members = self._led
         is_served = caller in members and monotonic() < began + self._election_seconds  # all ask at about the same time
         if self._node.is_leader and not is_served:
@@ -127,7 +152,8 @@ class Comparison:
         began = monotonic()
         digest = self._digest()
         self._taken = index, digest
-        self._due_at = began + max(INTERVAL_TIMEOUTS * self._election_seconds, REST_FACTOR * (monotonic() - began))
+        self._rest_ends = began + max(INTERVAL_TIMEOUTS * self._election_seconds, REST_FACTOR * (monotonic() - began))
+        self._end_doubt_unless_compared(digest)
         respond(digest)
 
     def _accept_verdict(self, verdict: Any, respond: Respond) -> None:
@@ -141,9 +167,12 @@ class Comparison:
                 f"this member's state differs from the majority's at log index {index}: its digest is {own}, and theirs"
                 f" is {right}. Correct the program and restart the member, or {REPLACE}"
             )
+            self._set_doubt(True)
         elif right is None and any_differ:
             fields = {"raft_index": index, "digest": own}
             log.error("the members' states differ, and no majority agrees: compare them", extra={"fields": fields})
+        else:
+            self._set_doubt(False)
 
 
 def _ignore(response: object) -> None:

@@ -8,7 +8,6 @@ import reprlib
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
-from functools import partial
 from typing import Any, Final, Protocol
 
 from cluster.process.logs import get_logger
@@ -46,10 +45,11 @@ class CheckedMachine:
         self._machine = machine
         self._name = type(machine).__name__
         self._dump_limit = math.inf
+        self._is_in_doubt = False
         self._expected_dump_seconds = 0.0  # the time of the last `dump` or `load`
         self.has_digest = callable(getattr(machine, "digest", None))
         if getattr(machine, "freeze", None) is not None:
-            self.freeze = partial(CheckedFrozenState, machine)
+            self.freeze = self._freeze
 
     def __getattr__(self, name: str) -> Any:
         """The optional members of a `StateMachine`."""
@@ -72,11 +72,21 @@ class CheckedMachine:
         if observe := getattr(self._machine, "membership_changed", None):
             observe(position)
 
-    def limit_dumps(self, seconds: float) -> None:
-        """From now on, a slower `dump` raises DumpFailed. No timeout could end it, because it blocks the event loop."""
-        self._dump_limit = seconds
+    def limit_dumps(self, seconds: float, *, is_in_doubt: bool = False) -> None:
+        """From now on, a slower `dump` raises DumpFailed. No timeout could end it, because it blocks the event loop.
+        A state that is in doubt is neither dumped nor frozen."""
+        self._dump_limit, self._is_in_doubt = seconds, is_in_doubt
+
+    def _require_no_doubt(self) -> None:
+        if self._is_in_doubt:
+            raise DumpFailed(f"no comparison has confirmed {self._name}.digest, so the next start replays the log")
+
+    def _freeze(self) -> CheckedFrozenState:
+        self._require_no_doubt()
+        return CheckedFrozenState(self._machine)
 
     def dump(self) -> Iterator[bytes]:
+        self._require_no_doubt()
         self._enforce_dump_limit(self._expected_dump_seconds)
         began = time.monotonic()
         with closing(_checked_pieces(self._machine.dump, f"{self._name}.dump")) as pieces:
@@ -115,13 +125,15 @@ class CheckedMachine:
 
 
 def _as_text(digest: object) -> str:
-    """Other types are refused: equal sets, dictionaries and objects may have different texts."""
+    """Equal values get equal texts, also 1 and 1.0. Other types are refused: equal sets and objects may not."""
     if isinstance(digest, bytes):
         return digest.hex()
-    if isinstance(digest, str | int | float):
+    if isinstance(digest, int) or (isinstance(digest, float) and digest.is_integer()):
+        return str(int(digest))
+    if isinstance(digest, str | float):
         return ascii(digest)
     if isinstance(digest, tuple | list):
-        return f"({', '.join(map(_as_text, digest))})"
+        return f"({', '.join('None' if item is None else _as_text(item) for item in digest)})"
     raise TypeError(f"digest gave {reprlib.repr(digest)}: expected bytes, a str, a number, or a tuple of these")
 
 

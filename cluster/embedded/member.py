@@ -22,6 +22,7 @@ from cluster.embedded.machine import LAST_DUMP_SECONDS, ApplyFailed, CheckedMach
 from cluster.embedded.peer_port import PeerPort, valid_urls
 from cluster.embedded.roll_call import roll_call
 from cluster.embedded.succession import Succession
+from cluster.embedded.versions import require_known
 from cluster.errors import LeadershipLost, RequestTimeout, Stopped, Unhealthy
 from cluster.members.cluster_version import ProgramTooOld, Version
 from cluster.members.membership import Member, MemberExists, MemberNotFound, MembershipError, compute_member_id
@@ -57,19 +58,20 @@ class LocalMember(Generic[Machine]):
         self._port = port
         self._has_reported_end = False
         self._loop = asyncio.get_running_loop()
-        self._has_first_state = asyncio.Event()  # also set when the member ends, so that nobody waits for it then
-        self._observers: set[Callable[[], object]] = {self._observe_first_state}
+        self._may_serve = asyncio.Event()  # also set when the member ends, so that nobody waits for it then
+        self._observers: set[Callable[[], object]] = {self._update_may_serve}
         self._failed_at: TracebackType | None = None
         self._removing = asyncio.Lock()  # two removals may each keep the quorum, and lose it together
         self._succession = Succession(self._node, replica.election_seconds)
         replica.at_each_tick(self._succession.tick)
-        replica.at_each_tick(Comparison(replica, checked.digest_text if checked.has_digest else None).tick)
+        self._comparison = Comparison(replica, checked.digest_text if checked.has_digest else None, self._notify)
+        replica.at_each_tick(self._comparison.tick)
         replica.after_each_ready(self._notify)
         replica.at_each_tick(self._notify)  # no Ready comes while the disk hangs
         self._notify()
         replica.start()
         self._running = asyncio.create_task(self._run())
-        # A first request waits once for the first state, and once for its result.
+        # A first request waits once until the member may serve, and once for its result.
         self.blocking: BlockingMember[Machine] = BlockingMember(self, self._running, 3 * self._node.request_timeout)
 
     @property
@@ -98,21 +100,23 @@ class LocalMember(Generic[Machine]):
         After `RequestTimeout`, `Stopped` or a cancellation, the command may still be applied."""
         self._require_own_loop()
         try:
-            unpack_value(pack_commands(0, [pack_value(command)]))  # an unreadable entry would stop all members
+            # An unreadable entry would stop all members.
+            _, _, (decoded,) = unpack_value(pack_commands(0, [pack_value(command)]))
         except (TypeError, ValueError, OverflowError) as error:
             raise TypeError(f"command {reprlib.repr(command)} is no msgpack value: {error}") from None
-        await self._wait_for_first_state()
+        await self._wait_until_serving()
+        require_known(self._replica.config, decoded, self._node.cluster_version)
         return await self._request(partial(self._node.propose, command))
 
     async def read(self) -> Machine:
         """A linearizable read: returns the state machine when it has all commands that were committed before."""
         self._require_own_loop()
-        await self._wait_for_first_state()
+        await self._wait_until_serving()
         await self._request(self._node.read_index)
         return self._machine
 
     async def ready(self) -> None:
-        """Waits without a timeout until this member has a quorum, and has caught up."""
+        """Waits without a timeout until this member has a quorum, has caught up, and has compared its digest."""
         while True:
             with suppress(RequestTimeout):
                 await self.read()
@@ -230,7 +234,9 @@ class LocalMember(Generic[Machine]):
             if not self._has_reported_end:
                 await self.wait()
         except asyncio.CancelledError:
-            await asyncio.wait([self._running])
+            while not self._running.done():
+                with suppress(asyncio.CancelledError):  # anyio cancels again at each `await`
+                    await asyncio.wait([self._running])
             raise
 
     def _require_own_loop(self) -> None:
@@ -242,16 +248,17 @@ class LocalMember(Generic[Machine]):
         for observe in list(self._observers):
             observe()
 
-    def _observe_first_state(self) -> None:
-        if not self._replica.first_state.is_open:
-            self._has_first_state.set()
-            self._observers.discard(self._observe_first_state)
+    def _update_may_serve(self) -> None:
+        if self._comparison.may_serve and not self._replica.first_state.is_open:
+            self._may_serve.set()
+        else:
+            self._may_serve.clear()
 
-    async def _wait_for_first_state(self) -> None:
-        if not self._has_first_state.is_set():
+    async def _wait_until_serving(self) -> None:
+        if not self._may_serve.is_set():
             try:
                 async with asyncio.timeout(self._node.request_timeout):
-                    await self._has_first_state.wait()
+                    await self._may_serve.wait()
             except TimeoutError:
                 raise RequestTimeout from None
 
@@ -321,10 +328,11 @@ class LocalMember(Generic[Machine]):
             self._notify()  # the blocks of `leadership` are cancelled before another member gets it
             try:
                 await self._port.stop_listening()
-                self._checked.limit_dumps(LAST_DUMP_SECONDS)
+                self._checked.limit_dumps(LAST_DUMP_SECONDS, is_in_doubt=self._comparison.is_in_doubt)
                 await self._replica.stop(on_damage=partial(self._checked.limit_dumps, math.inf))
             finally:
-                self._has_first_state.set()
+                self._observers.discard(self._update_may_serve)
+                self._may_serve.set()
                 await self._port.close()
         return None
 

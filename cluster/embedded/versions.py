@@ -9,7 +9,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from cluster.members.cluster_version import Version
+from cluster.errors import NotCapable
+from cluster.members.cluster_version import FIRST, Version
 from cluster.process.logs import get_logger
 from cluster.replica import ReplicaConfig
 
@@ -23,6 +24,13 @@ def with_checked_versions(config: ReplicaConfig) -> ReplicaConfig:
         version=config.version if isinstance(config.version, str) else str(own),
         since=partial(_checked_since, since) if callable(since) else str(_parsed("config.since", since)),
     )
+
+
+def require_known(config: ReplicaConfig, command: Any, cluster_version: str) -> None:
+    """Raises ValueError or NotCapable for a command that the leader would drop, with all others of its batch."""
+    needed = _parsed("config.since", config.since(command) if callable(config.since) else config.since)
+    if needed > FIRST and needed > Version.parse(config.version):
+        raise NotCapable(str(needed), cluster_version)
 
 
 def _checked_since(since: Callable[[Any], object], command: Any) -> Version:

@@ -1,11 +1,13 @@
 """Members with `digest` notice when their states differ."""
 
 import asyncio
+import copy
 
 import pytest
 
 import cluster
 from cluster.embedded import comparison
+from cluster.embedded.machine import CheckedMachine
 from tests.support.embedded import Counter, Members, leader_first
 from tests.support.waiting import until
 
@@ -29,19 +31,28 @@ def _often(monkeypatch):
     monkeypatch.setattr(comparison, "INTERVAL_TIMEOUTS", 1)
 
 
+async def killed_at_100(tmp_path, monkeypatch):
+    with monkeypatch.context() as killed:
+        killed.setattr("cluster.embedded.member.LAST_DUMP_SECONDS", -1)
+        async with Members(tmp_path, "abc") as members:
+            running = await leader_first([await members.open(name, Compared(10)) for name in "abc"])
+            await running[0].propose(10)
+    return members
+
+
+@pytest.mark.long
 def test_a_member_that_replays_with_another_meaning_stops_and_a_corrected_one_goes_on(tmp_path, monkeypatch, caplog):
     monkeypatch.setattr(comparison, "INTERVAL_TIMEOUTS", 10**6)
+    monkeypatch.setattr(comparison, "PATIENCE_TIMEOUTS", 10**6)
 
     async def scenario():
-        with monkeypatch.context() as killed:
-            killed.setattr("cluster.embedded.member.LAST_DUMP_SECONDS", -1)
-            async with Members(tmp_path, "abc") as members:
-                running = await leader_first([await members.open(name, Compared(10)) for name in "abc"])
-                await running[0].propose(10)
+        members = await killed_at_100(tmp_path, monkeypatch)
         async with members:
             await leader_first([await members.open(name, Compared(10)) for name in "ab"])
             async with Members(tmp_path, "") as wrong:
                 c = await wrong.open("c", Compared(12), peers=members.peers)
+                results = await asyncio.gather(c.read(), c.ready(), c.propose(1), return_exceptions=True)
+                assert set(map(type, results)) == {cluster.StateDiffers}
                 with pytest.raises(cluster.StateDiffers, match="its digest is 120, and theirs is 100"):
                     await c.wait()
             assert await (await members.open("c", Compared(10))).propose(1) == 110
@@ -88,3 +99,52 @@ def test_without_a_majority_or_a_valid_digest_members_only_log(tmp_path, caplog)
 @pytest.mark.parametrize(("digests", "right"), [("xxy", "x"), ("xy", None), ("xyzxx", None), ("xxyyy", "x")])
 def test_learners_and_absent_voters_make_no_majority(digests, right):
     assert comparison.majority_digest(dict(enumerate(digests)), voters=[0, 1, 2]) == right
+
+
+@pytest.mark.parametrize(("one", "other"), [(0, -0.0), (100, 100.0), (True, 1), ((0, None), [0.0, None])])
+def test_equal_digests_of_different_types_agree(one, other):
+    """`load` may make a float of an int, and SQL's sum of no rows is None."""
+
+    def text_of(value):
+        state = Compared()
+        state.value = value
+        return CheckedMachine(state).digest_text()
+
+    assert text_of(one) == text_of(other) not in (None, text_of(0.5), text_of(str(one)))
+
+
+class Frozen(Compared):
+    def freeze(self):
+        return copy.copy(self)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", [Compared, Frozen])
+def test_a_wrong_release_that_no_majority_has_judged_can_be_rolled_back(tmp_path, monkeypatch, kind):
+    async def scenario():
+        members = await killed_at_100(tmp_path, monkeypatch)
+        for price in (12, 10):
+            async with members:
+                a, _ = await members.open("a", kind(price)), await members.open("b", kind(10))
+                assert (await a.read()).value == 10 * price
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.long
+def test_only_a_missing_verdict_keeps_requests_waiting(tmp_path, monkeypatch):
+    """Under a leader of release 0.6, or with a digest that fails, none will come."""
+    monkeypatch.setattr(comparison, "PATIENCE_TIMEOUTS", 10**6)
+
+    async def scenario():
+        async with Members(tmp_path, "a") as members:
+            a = await members.open("a", Compared())
+            failing = Compared()
+            failing.digest = lambda: 1 / 0
+            for name, state in (("b", failing), ("c", Compared())):
+                members.peers[name] = members.url()
+                await a.add_member(name, members.peers[name])
+                assert await (await members.open(name, state, join=True)).propose(1)
+                a._node.calls.serve(comparison.COMPARE, lambda _, respond: respond(None))
+
+    asyncio.run(scenario())

@@ -9,6 +9,7 @@ from tests.support.embedded import QUICK, Members, leader_first
 
 
 @pytest.mark.parametrize("fault", ["stopped", "silent"])
+@pytest.mark.long
 def test_a_removal_that_loses_the_quorum_needs_force(tmp_path, monkeypatch, fault):
     monkeypatch.setattr("cluster.embedded.member.PRESENCE_SECONDS", 0)
 

@@ -9,6 +9,7 @@ import threading
 import traceback
 from contextlib import closing
 
+import anyio
 import pytest
 
 import cluster
@@ -253,6 +254,7 @@ def test_a_stop_makes_a_snapshot_without_freeze_if_that_is_quick(tmp_path, monke
     asyncio.run(scenario())
 
 
+@pytest.mark.long
 def test_a_stop_takes_its_time_if_the_memory_has_the_only_copy(tmp_path, monkeypatch):
     async def scenario():
         async with Members(tmp_path, "a") as members:
@@ -266,6 +268,7 @@ def test_a_stop_takes_its_time_if_the_memory_has_the_only_copy(tmp_path, monkeyp
 
 
 @pytest.mark.parametrize("method", ["load", "version_restored", "dump_bytes"])
+@pytest.mark.long
 def test_a_method_that_stops_a_new_member_shows_its_traceback(tmp_path, caplog, method):
     def read_header(*_):
         return {}["format"] if is_open else None
@@ -286,3 +289,17 @@ def test_a_method_that_stops_a_new_member_shows_its_traceback(tmp_path, caplog, 
     is_open = []
     asyncio.run(scenario())
     assert "in read_header" in caplog.text.partition("member stopped: KeyError('format')")[2]
+
+
+@pytest.mark.long
+def test_a_member_that_anyio_cancels_has_stopped_cleanly_before_its_directory_is_free(tmp_path):
+    async def scenario():
+        with anyio.CancelScope() as scope:
+            async with Members(tmp_path, "a") as members:
+                await (await members.open("a")).propose(5)
+                scope.cancel()
+        async with members:
+            await members.open("a", loaded := Counter())
+            assert loaded.value == 5
+
+    asyncio.run(scenario())

@@ -57,6 +57,7 @@ def test_the_guides_rolling_upgrade_under_commands(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("since", ["0.2", lambda _: "0.2.7", lambda _: cluster.Version(0, 2)])
+@pytest.mark.long
 def test_a_new_cluster_has_its_version_from_the_first_command_on(tmp_path, since):
     async def scenario():
         async with Members(tmp_path, "ab") as members:
@@ -66,18 +67,21 @@ def test_a_new_cluster_has_its_version_from_the_first_command_on(tmp_path, since
     asyncio.run(scenario())
 
 
-def test_a_mistake_in_since_stops_no_member(tmp_path, caplog):
+@pytest.mark.long
+def test_a_mistake_in_since_fails_only_that_command_on_any_member(tmp_path, caplog):
     async def scenario():
         async with Members(tmp_path, "ab") as members:
-            config = QUICK._replace(since=lambda command: {1: "0.1", 2: None}[command])
-            _, follower = await leader_first(await members.open_all(config=config))
-            for command, text in ((2, "its result is None"), (3, "KeyError: 3")):
-                refused = asyncio.create_task(follower.propose(command))
-                await until(lambda text=text: text in caplog.text)
-                refused.cancel()
-            assert await follower.propose(1) == 1
+            config = QUICK._replace(since=lambda command: {1: "0.1", 2: None, 4: "0.2"}[command])
+            leader, follower = await leader_first(await members.open_all(config=config))
+            for member in (follower, leader):
+                results = await asyncio.gather(*map(member.propose, (1, 2, 3, 4)), return_exceptions=True)
+                assert list(map(type, results)) == [int, ValueError, ValueError, cluster.NotCapable]
+            follower._node.propose(5, bool)  # as from a release with another `since`
+            await until(lambda: "KeyError: 5" in caplog.text)
+            assert await follower.propose(1) == 3
 
     asyncio.run(scenario())
+    assert "its result is None" in caplog.text
 
 
 @pytest.mark.parametrize(("field", "value"), [("version", "2"), ("version", 0.2), ("since", "new"), ("since", None)])
