@@ -177,9 +177,8 @@ def test_a_forked_child_of_a_v3_client_has_its_own_connections_and_no_lock(clust
     run(cluster, V3, program)
 
 
-@pytest.mark.parametrize(
-    "patch", ["", pytest.param("import gevent.monkey; gevent.monkey.patch_all()", marks=pytest.mark.long)]
-)
+@pytest.mark.parametrize("patch", ["", "import gevent.monkey; gevent.monkey.patch_all()"])
+@pytest.mark.long
 def test_a_cache_from_before_a_fork_follows_the_store_in_the_child(cluster, patch):
     program = """
         import queue
@@ -203,6 +202,43 @@ def test_a_cache_from_before_a_fork_follows_the_store_in_the_child(cluster, patc
     run(cluster, patch, V3, program)
 
 
+@pytest.mark.long
+def test_an_async_cache_works_in_a_child_with_no_event_loop_or_one_for_each_task(cluster):
+    program = """
+        import multiprocessing, queue
+
+        async def task(text):
+            await cache.wait_for(await client.put("/async", text), timeout=20)
+            return cache["/async"].text
+
+        def work(end):
+            etcd.put("/async", "before the first read")
+            assert (cache["/async"].text, cache.error) == ("before the first read", None)
+            assert [asyncio.run(task(text)) for text in "12"] == ["1", "2"]
+            assert changes.get(timeout=20).items and changes.get(timeout=20).item.text == "1"
+            followers = [one for one in threading.enumerate() if "caches" in one.name]
+            asyncio.run(end())
+            followers[0].join(20)
+            assert not followers[0].is_alive() and isinstance(cache.error, ClientClosed)
+
+        async def main():
+            async with client, cache:
+                for end in (cache.__aexit__, client.close):
+                    child = multiprocessing.get_context("fork").Process(target=work, args=[end])
+                    child.start()
+                    child.join()
+                    assert child.exitcode == 0
+                assert await task("3") == "3"
+
+        client, changes = AsyncClient(sys.argv[1], ca=sys.argv[2]), queue.Queue()
+        cache = client.cache("/async", on_change=changes.put)
+        asyncio.run(main())
+        print("done")
+    """
+    run(cluster, V3, program)
+
+
+@pytest.mark.long
 def test_a_child_that_is_forked_in_an_outage_reads_the_parents_copy_and_catches_up(cluster):
     program = f"""
         import signal

@@ -5,12 +5,16 @@ from __future__ import annotations
 import asyncio
 import inspect
 import os
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from functools import partial
 from typing import Self, TypeVar
 
+from etcdpy.base.daemon_threads import start_thread
 from etcdpy.client.aio.connections import Connections
 from etcdpy.client.aio.recipes import AsyncAcquirable, AsyncHeld
 from etcdpy.client.aio.watch import AsyncChanges
-from etcdpy.client.errors import ClientClosed
 from etcdpy.client.flow import now
 from etcdpy.client.v3 import leases
 from etcdpy.client.v3.cache import BaseCache, Copying, OnChange
@@ -93,35 +97,65 @@ class AsyncCache(BaseCache):
     def __init__(self, session: Session, connections: Connections, prefix: Data, on_change: OnChange | None) -> None:
         super().__init__(session, prefix, on_change)
         self._connections = connections
-        self._changed = asyncio.Event()
+        self._waiters: set[Callable[[], object]] = set()
+        self._takeovers: dict[int, Future[None]] = {}
+        """By process id."""
 
     async def __aenter__(self) -> Self:
-        copying = self._start_copying()
-        watch = await AsyncWatch(self._connections, copying).__aenter__()
-        self._open()
-        self._task = asyncio.create_task(self._follow(watch, copying))
+        await self._begin(self._start_copying())
         return self
 
+    async def _begin(self, copying: Copying) -> None:
+        self._waiters = set()  # those of a parent process must not be woken
+        watch = await AsyncWatch(self._connections, copying).__aenter__()
+        self._task = asyncio.create_task(self._follow(watch, copying))
+        self._open()
+
     async def __aexit__(self, *_: object) -> None:
-        if self._process == os.getpid():
-            self._stop(self._copying)
+        if self._process != os.getpid():
+            self._process = 0  # a forked child may leave the block without having used the cache
+            return
+        self._stop(self._copying)
+        if self._task.get_loop() is asyncio.get_running_loop():
             self._task.cancel()
             await asyncio.wait([self._task])
+        else:
+            _call_in(self._task.get_loop(), self._task.cancel)
 
     async def wait_for(self, revision: int, timeout: float | None = None) -> None:  # noqa: ASYNC109 - as in `Cache`
         """Waits until the cache has the change with this revision. Raises TimeoutError."""
         seconds_of("timeout", timeout)
+        if self._has_reached(revision):
+            return
+        changed = asyncio.Event()
+        self._waiters.add(wake := partial(_call_in, asyncio.get_running_loop(), changed.set))
         try:
             async with asyncio.timeout(timeout):
                 while not self._has_reached(revision):
-                    await self._changed.wait()
+                    await changed.wait()
+                    changed.clear()
         except TimeoutError:
             raise self._timed_out(revision, timeout) from None
+        finally:
+            self._waiters.discard(wake)
 
     def _take_over(self) -> None:
-        raise ClientClosed(
-            "this cache belongs to an event loop of the parent process: enter it again with `async with`"
-        )
+        """A worker may have no event loop, or a new one for each job. So the cache gets its own, in a thread."""
+        own: Future[None] = Future()
+        begun = self._takeovers.setdefault(os.getpid(), own)
+        if begun is own:
+            start_thread(f"etcdpy caches {self._prefix!r}", lambda: asyncio.run(self._follow_in_child(own)))
+        begun.result()
+
+    async def _follow_in_child(self, begun: Future[None]) -> None:
+        try:
+            await self._begin(self._start_copying(inherits=True))
+        except Exception as error:
+            del self._takeovers[os.getpid()]  # the next use tries again
+            begun.set_exception(error)
+        else:
+            begun.set_result(None)
+            await asyncio.wait([self._task])
 
     async def _follow(self, watch: AsyncWatch, copying: Copying) -> None:
         try:
@@ -134,5 +168,10 @@ class AsyncCache(BaseCache):
             self._stop(copying)
 
     def _notify(self) -> None:
-        changed, self._changed = self._changed, asyncio.Event()
-        changed.set()
+        for wake in self._waiters.copy():
+            wake()
+
+
+def _call_in(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
+    with suppress(RuntimeError):  # the loop has ended
+        loop.call_soon_threadsafe(callback)
