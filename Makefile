@@ -143,7 +143,8 @@ test-platform: .venv/ready-dev
 # from .venv, which is last on the path. On a newer Python, the lowest version is the first one that has a wheel for it.
 USES ?= $(addprefix tests/,e2e/test_metrics.py cluster/embedded/test_versions.py $(addprefix etcdpy/, \
 	cli/test_help.py cli/test_v3.py cli/test_top.py cli/test_pki.py cli/test_transfer.py client/test_acquire.py registry/test_listening.py \
-	registry/test_monitoring.py registry/containers/test_daemon.py server/http/test_parser.py server/v3/auth/test_jwts.py))
+	registry/test_monitoring.py registry/containers/test_daemon.py server/http/test_parser.py \
+	server/http/test_direct.py server/v3/auth/test_jwts.py))
 test-oldest: RESOLUTION := lowest-direct
 test-newest: RESOLUTION := highest
 test-oldest test-newest: .venv/ready-dev

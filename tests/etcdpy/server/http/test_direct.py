@@ -1,6 +1,7 @@
 """A head is simple only if a strict parser reads it in the same way. Otherwise a request could hide in a body."""
 
 import asyncio
+import re
 from random import Random
 from types import SimpleNamespace
 
@@ -21,7 +22,9 @@ NOISE = [b"\r", b"\n", b"\r\n", b"\r\n ", b" ", b"\t", b":", b"\0", b"\x0b", b"\
 def parsed(headers):
     found = {}
     listener = SimpleNamespace(on_header=lambda name, value: found.setdefault(name.lower(), value.strip(b" \t")))
-    httptools.HttpRequestParser(listener).feed_data(LINE + headers + b"\r\n\r\n")
+    # A tab after the length is valid, but httptools 0.6 refuses it. So the server removes it, too.
+    head = re.sub(rb"(\r\nContent-Length:[ \t]*\d+)[ \t]+(?=\r\n)", rb"\1", LINE + headers + b"\r\n\r\n")
+    httptools.HttpRequestParser(listener).feed_data(head)
     return found
 
 
