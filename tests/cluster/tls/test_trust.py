@@ -153,7 +153,7 @@ def test_a_key_and_its_certificate_in_one_file_work_without_proc(tmp_path, monke
     )
 
 
-@pytest.mark.filterwarnings("ignore:Parsed a serial number")
+@pytest.mark.filterwarnings("ignore:Parsed a (negative )?serial number")
 @pytest.mark.parametrize("serial", ["0", "-1"])
 def test_a_serial_number_that_old_tools_wrote(serial, tmp_path):
     files = [str(tmp_path / "cert.pem"), str(tmp_path / "key.pem")]
