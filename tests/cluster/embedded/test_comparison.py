@@ -2,6 +2,7 @@
 
 import asyncio
 import copy
+from contextlib import suppress
 
 import pytest
 
@@ -146,5 +147,20 @@ def test_only_a_missing_verdict_keeps_requests_waiting(tmp_path, monkeypatch):
                 await a.add_member(name, members.peers[name])
                 assert await (await members.open(name, state, join=True)).propose(1)
                 a._node.calls.serve(comparison.COMPARE, lambda _, respond: respond(None))
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.long
+def test_a_stop_right_after_a_bad_verdict_saves_no_wrong_state(tmp_path):
+    async def scenario():
+        with suppress(cluster.StateDiffers):  # if a tick comes before the stop
+            async with Members(tmp_path, "a") as members:
+                a = await members.open("a", Compared(12))
+                await a.propose(10)
+                index, _ = a._comparison._taken
+                a._node.calls.call(a._replica.id, comparison.VERDICT, (index, "100", True), bool)
+        async with members:
+            assert (await (await members.open("a", Compared(10))).read()).value == 100
 
     asyncio.run(scenario())

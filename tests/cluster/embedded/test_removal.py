@@ -29,3 +29,15 @@ def test_a_removal_that_loses_the_quorum_needs_force(tmp_path, monkeypatch, faul
             assert names[healthy] not in leader.peers
 
     asyncio.run(scenario())
+
+
+@pytest.mark.long
+def test_an_added_member_that_never_started_does_not_count(tmp_path):
+    async def scenario():
+        async with Members(tmp_path, "ab") as members:
+            a, _ = await members.open_all()
+            await a.add_member("c", members.url())
+            await a.remove_member("b")
+            assert (sorted(a.peers), await a.propose(1)) == (["a", "c"], 1)
+
+    asyncio.run(scenario())
