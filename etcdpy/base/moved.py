@@ -11,12 +11,8 @@ from __future__ import annotations
 
 import sys
 from importlib import import_module
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from importlib.machinery import ModuleSpec
-    from types import CodeType, ModuleType
+from importlib.machinery import ModuleSpec
+from types import CodeType, ModuleType
 
 MOVED = {
     "cluster.disk_executor": "cluster.disk.disk_executor",
@@ -114,10 +110,9 @@ class _Finder:
     def __init__(self, package: str) -> None:
         self._prefix = f"{package}."
 
-    def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
+    def find_spec(self, name: str, path: object, target: ModuleType | None = None) -> ModuleSpec | None:
         if not name.startswith(self._prefix) or (new := new_path(name)) == name:
             return None
-        from importlib.machinery import ModuleSpec
         from importlib.util import find_spec
 
         if (real := find_spec(new)) is None:

@@ -9,10 +9,11 @@ import subprocess
 import sys
 from pathlib import Path
 from types import SimpleNamespace
+from typing import get_type_hints
 
 import pytest
 
-from etcdpy.base.moved import MOVED, new_path
+from etcdpy.base.moved import MOVED, _Alias, _Finder, new_path
 from etcdpy.server.monitoring.health_socket import NO_MEMBER
 from etcdpy.server.process.logs import JsonFormatter
 
@@ -49,6 +50,11 @@ assert Runtime is sys.modules["cluster.process.runtime"].Runtime
 assert expiry is sys.modules["etcdpy.server.monitoring.expiry"]
 """
     assert python("-c", code, cwd=tmp_path) == (0, "")
+
+
+def test_a_type_checker_such_as_typeguard_can_evaluate_the_annotations_during_an_import():
+    for method in filter(callable, [*vars(_Finder).values(), *vars(_Alias).values()]):
+        assert "return" in get_type_hints(method)
 
 
 def test_an_old_pickle_opens():
