@@ -103,12 +103,17 @@ def _replace_prefix(module: str, prefixes: dict[str, str]) -> str:
 def keep_old_paths(package: str) -> None:
     """Lets the old paths of a top-level package import. Each package asks for itself, because in a user's process,
     `cluster` may be the user's own."""
-    sys.meta_path.insert(0, _Finder(package))  # first, because Python's own finder would load the file a second time
+    _Finder(package).go_first()
 
 
 class _Finder:
     def __init__(self, package: str) -> None:
         self._prefix = f"{package}."
+
+    def go_first(self) -> None:
+        """Any other finder would find a module of a moved package in its new folder, and load it a second time.
+        The list is replaced, because an import may be going through it."""
+        sys.meta_path = [self, *(finder for finder in sys.meta_path if finder is not self)]
 
     def find_spec(self, name: str, path: object, target: ModuleType | None = None) -> ModuleSpec | None:
         if not name.startswith(self._prefix) or (new := new_path(name)) == name:
@@ -117,6 +122,7 @@ class _Finder:
 
         if (real := find_spec(new)) is None:
             return None
+        self.go_first()  # pytest or typeguard may have put a finder in front since
         alias = ModuleSpec(name, _Alias(real), origin=real.origin)  # type: ignore[arg-type]  # importlib.abc is slow
         alias.submodule_search_locations = real.submodule_search_locations
         return alias

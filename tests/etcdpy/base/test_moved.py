@@ -57,6 +57,16 @@ def test_a_type_checker_such_as_typeguard_can_evaluate_the_annotations_during_an
         assert "return" in get_type_hints(method)
 
 
+def test_an_import_hook_that_is_added_after_ours_loads_no_module_twice(tmp_path):
+    code = """
+import sys, etcdpy, importlib.machinery
+sys.meta_path.insert(0, importlib.machinery.PathFinder())
+import etcdpy.golang.quote as old, etcdpy.base.golang.quote as new
+assert old is new
+"""
+    assert python("-c", code, cwd=tmp_path) == (0, "")
+
+
 def test_an_old_pickle_opens():
     from cluster import CannotJoin
 
