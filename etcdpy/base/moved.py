@@ -12,7 +12,7 @@ from __future__ import annotations
 import sys
 from importlib import import_module
 from importlib.machinery import ModuleSpec
-from types import CodeType, ModuleType
+from types import ModuleType
 
 MOVED = {
     "cluster.disk_executor": "cluster.disk.disk_executor",
@@ -141,7 +141,11 @@ class _Alias:
         """Gives the module its own spec back, which Python has just replaced."""
         module.__spec__ = self._real
 
-    def get_code(self, name: str) -> CodeType | None:
-        """The code that `python -m` runs."""
-        code: CodeType | None = self._real.loader.get_code(self._real.name)  # type: ignore[union-attr]
-        return code
+    def __getattr__(self, name: str) -> object:
+        """`python -m`, `pkgutil` and others ask a loader for files. The real one answers, but only for the new path."""
+        if name in ("get_code", "get_filename", "get_resource_reader", "get_source", "is_package"):
+            method = getattr(self._real.loader, name)
+            return lambda _old=None: method(self._real.name)
+        if name == "get_data":
+            return getattr(self._real.loader, name)
+        raise AttributeError(name)

@@ -67,6 +67,15 @@ assert old is new
     assert python("-c", code, cwd=tmp_path) == (0, "")
 
 
+def test_an_old_path_gives_its_data_and_its_source_before_it_is_imported(tmp_path):
+    code = """
+import cluster, pkgutil, pyclbr
+assert pkgutil.get_data("etcdpy.web", "page/index.html")
+assert "Runtime" in pyclbr.readmodule("cluster.runtime")
+"""
+    assert python("-c", code, cwd=tmp_path) == (0, "")
+
+
 def test_an_old_pickle_opens():
     from cluster import CannotJoin
 
