@@ -11,6 +11,7 @@ import runpy
 import signal
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -193,6 +194,13 @@ def test_pip_is_told_to_get_mypy_only_for_compiling(asked, monkeypatch):
     monkeypatch.setenv("ETCDPY_COMPILE", asked)
     monkeypatch.setattr(sys, "argv", ["setup.py", "egg_info"])
     assert names["arguments"]() == ({"setup_requires": [names["MYPY"]]} if asked == "1" else {})
+
+
+def test_uv_builds_again_after_a_change_of_the_package_s_data_or_the_build_scripts():
+    tool = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]
+    watched = {file for key in tool["uv"]["cache-keys"] if "file" in key for file in ROOT.glob(key["file"])}
+    data = {file for pattern in tool["setuptools"]["package-data"]["etcdpy"] for file in ROOT.glob(f"etcdpy/{pattern}")}
+    assert {*data, ROOT / "tools/extensions.py"} - watched == set()
 
 
 def test_only_the_tested_series_of_mypy_compiles(tmp_path, monkeypatch):
