@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import Generic, Protocol, TypeVar
 from weakref import WeakKeyDictionary
 
+from etcdpy.client.aio.removals import finish_removals
 from etcdpy.client.aio.timeouts import Timeouts
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.errors import ClientClosed
@@ -33,6 +34,7 @@ class Pool:
         self._granted: set[asyncio.Future[None]] = set()
         self.timeouts = Timeouts(self.loop)
         self._process = os.getpid()
+        self._is_ending = False
         self._lifetime = self._live()
         with suppress(StopIteration):
             self._lifetime.asend(None).send(None)
@@ -43,7 +45,12 @@ class Pool:
             yield
         finally:
             if self._process == os.getpid():
-                self._close_connections()
+                try:
+                    if not self._is_ending and self.loop is asyncio._get_running_loop():
+                        self._is_ending = True
+                        await finish_removals()
+                finally:
+                    self._close_connections()
 
     def _close_connections(self) -> None:
         for connection, plain in [*self.sockets.items()]:
@@ -56,8 +63,10 @@ class Pool:
                 self.loop.call_soon_threadsafe(self.close)
             return
         self._close_connections()
-        with suppress(StopIteration):
-            self._lifetime.aclose().send(None)
+        if not self._is_ending:
+            self._is_ending = True
+            with suppress(StopIteration):
+                self._lifetime.aclose().send(None)
 
     async def await_slot(self, endpoint: Endpoint, deadline: float) -> None:
         """Raises Postponed at the deadline, and if the member has failed meanwhile."""

@@ -46,6 +46,12 @@ async def remove_despite_cancel(removal: Coroutine[None, None, None]) -> None:
     await Removal(removal)
 
 
+async def finish_removals() -> None:
+    """For the end of the running loop. `asyncio.run` waits for no task that a cancelled one has created."""
+    if tasks := [task for task in _removing.copy() if task.get_loop() is asyncio.get_running_loop()]:
+        await asyncio.wait(tasks, timeout=REMOVING_SECONDS)
+
+
 def _forget(task: asyncio.Task[None]) -> None:
     _removing.discard(task)
     if not task.cancelled():

@@ -84,6 +84,22 @@ def test_a_lock_for_asyncio(api, etcd, etcdpy_url):
     asyncio.run(main())
 
 
+def test_a_task_that_the_end_of_the_program_cancels_may_release(api, etcd, etcdpy_url):
+    async def work(lock):
+        try:
+            await asyncio.Event().wait()
+        finally:
+            lock.release()
+
+    async def main():
+        lock = api.AsyncClient(etcdpy_url, timeout=60).lock("/l", ttl=600)
+        await lock.acquire()
+        return asyncio.create_task(work(lock))
+
+    assert asyncio.run(main()).cancelled()
+    assert keys(etcd) == []
+
+
 @pytest.mark.parametrize("awaits", [False, True])
 def test_a_release_may_be_the_last_step_of_a_cancelled_program(api, etcd, etcdpy_url, awaits):
     async def main():
