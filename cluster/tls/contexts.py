@@ -194,6 +194,8 @@ class Tls:
         self._seen = _signatures(config.files)
         self._loaded = load(config)
         self.refusals = RefusalLog(MAX_REFUSED_LOGGED)
+        self.last_check: Callable[[asyncio.Transport], str | None] = lambda _: None
+        """Gets each incoming connection that has passed all other checks, and may return a reason to refuse it."""
 
     def accepting(self) -> ssl.SSLContext:
         """The context for one incoming connection."""
@@ -286,8 +288,9 @@ class Tls:
             return None
         return "certificate expired" if expires_at(certificate) < self._wall() else None
 
-    def _accepts(self, transport: asyncio.BaseTransport) -> bool:
+    def _accepts(self, transport: asyncio.Transport) -> bool:
         reason = self.check_client(transport.get_extra_info("ssl_object"), transport.get_extra_info("peercert"))
+        reason = reason or self.last_check(transport)
         if reason:
             self.refusals.add(transport.get_extra_info("peername"), transport.get_extra_info("sockname"), reason)
         return reason is None
@@ -296,7 +299,7 @@ class Tls:
 class _Guard(asyncio.Protocol):
     """The first protocol of a new connection. After the handshake, it hands the connection over, or closes it."""
 
-    def __init__(self, accepts: Callable[[asyncio.BaseTransport], bool], protocol: ProtocolFactory) -> None:
+    def __init__(self, accepts: Callable[[asyncio.Transport], bool], protocol: ProtocolFactory) -> None:
         self._accepts = accepts
         self._protocol = protocol
 
