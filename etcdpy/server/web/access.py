@@ -19,7 +19,7 @@ from etcdpy.base.golang.form import FormError, parse_query
 from etcdpy.base.protocol.freshness import DISPLAY, OPTIONAL, RECOVERY, Freshness
 from etcdpy.server.http.request import Handler, Request
 from etcdpy.server.http.responses import JSON_TYPE, Response, message_response
-from etcdpy.server.login.credentials import Client, parse_basic
+from etcdpy.server.login.credentials import Client, Credentials, parse_basic
 from etcdpy.server.login.policy import Api, Policy, Scope
 from etcdpy.server.process.scheduler import SMALL
 from etcdpy.server.process.work import Work
@@ -159,6 +159,8 @@ class Access:
             )
         if None in (v2, v3) and not (v2 or v3):
             raise Refusal
+        if self._v2.state.enabled and not v2:  # a guest may have more keys than the certificate's user
+            v2 = await self._v2.user_of(Credentials(common_name=credentials.common_name))
         return Viewer(v2 or "", v3 or "", is_current, request.work)
 
     @property
