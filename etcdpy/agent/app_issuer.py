@@ -1,6 +1,6 @@
 """What a host with a member does for applications: it grants, renews, lists and removes them.
 
-A certificate is issued only after its user exists and both APIs check it. Before that, it would have all rights."""
+A certificate is issued only after its user exists and both APIs check it. Before that, members would refuse it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from etcdpy.agent import credentials
-from etcdpy.agent.apps import Grant, Rights, grants_in, is_user_of, parse_app_name, parse_prefix
+from etcdpy.agent.apps import Grant, Rights, grants_in, parse_app_name, parse_prefix
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.roster import Roster
@@ -23,6 +23,7 @@ from etcdpy.agent.users import GUEST, HOSTS, Accounts, Users
 from etcdpy.agent.wire import Message
 from etcdpy.base.pki.certificates import KeyPair
 from etcdpy.client import EtcdError
+from etcdpy.server.login.applications import application_of
 
 log = logging.getLogger(__name__)
 
@@ -35,6 +36,7 @@ FIRST_APP: Final = (
     "  compact, or make backups.",
     "- A certificate from `pki issue` needs a user with its name.",
     "- v3's JSON gateway takes no certificate as a login, so its clients need a user with a password.",
+    "- `auth disable` is refused until the last application is removed.",
 )
 
 
@@ -118,14 +120,14 @@ class AppIssuer:
         return {"certificate": credentials.text_of(credentials.certify(self.authority, grant.user, key, present))}
 
     async def remove(self, name: str) -> str:
-        """The CRL refuses new connections, and open ones lose their user. That also goes if the roster has lost it."""
+        """The CRL refuses new connections, and open ones end with their user, even if the roster has lost it."""
         await self.exchange()
         known = [grant for grant in grants_in(self.roster.hosts) if grant.name == name]
         for grant in known:
             self.roster.remove(grant.id)
         await self.exchange()
         try:
-            users = [user for user in (await self.users.read()).names if is_user_of(name, user)]
+            users = [user for user in (await self.users.read()).names if application_of(user) == name]
             if not known and not users:
                 raise AgentError(f"the cluster has no application named {name!r}. See `etcdpyctl agent app list`")
             await self.users.reconcile(users)

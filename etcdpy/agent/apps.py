@@ -13,10 +13,10 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from etcdpy.agent.roster import APP_ROW, Host
+from etcdpy.server.login.applications import user_of
 
 LONGEST_NAME: Final = 40
 LONGEST_PREFIX: Final = 255
-ID_DIGITS: Final = 16
 AGENTS_KEYS: Final = "/_agent/"
 
 _NAME: Final = re.compile(rf"[a-z0-9][a-z0-9_.-]{{0,{LONGEST_NAME - 1}}}")
@@ -41,8 +41,7 @@ class Grant(NamedTuple):
 
     @property
     def user(self) -> str:
-        """Also the name of its role, and the common name of its certificate."""
-        return f"app-{self.name}-{self.id[:ID_DIGITS]}"
+        return user_of(self.name, self.id)
 
     @property
     def row(self) -> Host:
@@ -56,10 +55,6 @@ def grants_in(rows: Iterable[Host]) -> list[Grant]:
         rights = Rights(prefix, is_read_only=access != "read-write")
         grants.append(Grant(row.id, row.name.removeprefix(APP_ROW), host, rights, bool(row.removed_for)))
     return grants
-
-
-def is_user_of(app: str, user: str) -> bool:
-    return re.fullmatch(rf"app-{re.escape(app)}-[0-9a-f]{{{ID_DIGITS}}}", user) is not None
 
 
 def parse_app_name(text: str) -> str:

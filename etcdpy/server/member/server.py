@@ -41,6 +41,7 @@ from etcdpy.base.moved import logger_name
 from etcdpy.server.cluster_service import ClusterService
 from etcdpy.server.config.config import Config
 from etcdpy.server.etcd_files.directory.files import CannotImport
+from etcdpy.server.login.applications import ApplicationConnections
 from etcdpy.server.member.commands import since
 from etcdpy.server.member.etcd_import import open_data_dir
 from etcdpy.server.member.events import Events
@@ -218,6 +219,11 @@ class Server:
         self.replica.at_each_tick(self._sources.event_loop.check)
         self.replica.at_each_tick(self._events.expiries.tick)
         self.replica.after_each_ready(self._events.check)
+        if self._tls.clients:
+            applications = ApplicationConnections(state.v2.auth, state.v3.auth)
+            self._tls.clients.last_check = applications.admit
+            state.v2.auth.on_change.append(applications.review)
+            self.replica.at_each_tick(applications.review)
         self._lease_expiry.has_open_ports = False
         self.replica.start()
         for warning in warnings(self._config):

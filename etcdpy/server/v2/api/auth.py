@@ -23,6 +23,7 @@ from etcdpy.server.http.responses import (
     message_response,
     method_not_allowed,
 )
+from etcdpy.server.login.applications import why_auth_must_stay
 from etcdpy.server.login.passwords import BadPassword, Busy
 from etcdpy.server.v2.api.auth_json import (
     UserRequest,
@@ -79,7 +80,9 @@ class Auth:
             return method_not_allowed(_ENABLE_METHODS)
         if request.method == "GET":
             return self._shown({"enabled": self._state.enabled})
-        command = AuthEnable(self._access_control.guest_is_open) if request.method == "PUT" else AuthDisable()
+        if request.method == "DELETE":
+            return await self._as_administrator(request, partial(self._disable, request))
+        command = AuthEnable(self._access_control.guest_is_open)
         return await self._as_administrator(request, partial(self._change, command, request))
 
     async def users(self, request: Request) -> Response:
@@ -126,6 +129,11 @@ class Auth:
         return json_response(value, status=status, headers=self._headers, newline=True)
 
     # Changing
+
+    async def _disable(self, request: Request) -> Response:
+        if self._state.enabled and (reason := why_auth_must_stay(self._state.roles)):
+            raise AuthError(403, reason)
+        return await self._change(AuthDisable(), request)
 
     async def _one_user(self, request: Request, name: str) -> Response:
         if request.method == "GET":

@@ -11,6 +11,7 @@ from typing import Final
 from cluster.members.cluster_version import Version
 from etcdpy.base.protocol.freshness import RECOVERY
 from etcdpy.base.protocol.kinds import Fields
+from etcdpy.server.login.applications import why_auth_must_stay
 from etcdpy.server.login.credentials import Credentials
 from etcdpy.server.login.passwords import MAX_PASSWORD_BYTES, BadPassword, Busy, Passwords
 from etcdpy.server.v3.auth.model import ROOT, UNUSABLE_HASH, AuthState
@@ -35,6 +36,7 @@ from etcdpy.server.v3.commands import (
 from etcdpy.server.v3.errors import (
     AUTH_FAILED,
     AUTH_NOT_ENABLED,
+    FAILED_PRECONDITION,
     NO_LEADER,
     ONLY_V2_ROOT,
     PERMISSION_NOT_GIVEN,
@@ -113,6 +115,8 @@ class Auth:
         return await self._change(AuthEnable(new_secret()), call)
 
     async def disable(self, request: Fields, call: Call) -> Fields:
+        if self._state.enabled and (reason := why_auth_must_stay(self._state.roles)):
+            raise RequestError(ErrorKind(FAILED_PRECONDITION, f"etcdserver: {reason}"))
         return await self._change(AuthDisable(), call)
 
     async def status(self, request: Fields, call: Call) -> Fields:
