@@ -14,7 +14,6 @@ from etcdpy.agent.agent_port import AgentPort
 from etcdpy.agent.apps import grants_in
 from etcdpy.agent.directory import Directory, Role, State
 from etcdpy.agent.errors import AgentError
-from etcdpy.agent.member_process import has_run
 from etcdpy.agent.problems import Problem
 from etcdpy.agent.roster import Roster
 from etcdpy.agent.silence import SilentHosts
@@ -53,8 +52,7 @@ class MemberHost:
         self._store = store
         self._tasks = tasks
         self._authority = read_pair(directory.authority)
-        # New data may be from a backup without users, in which each valid certificate has all rights.
-        self._roster = Roster(directory, self._authority, suspends_apps=not has_run(directory))
+        self._roster = Roster(directory, self._authority)
         self._id = credentials.own_id(directory)
         known = self._roster.get(self._id)
         self._former_address = known.address if known else ""
@@ -107,7 +105,6 @@ class MemberHost:
         try:
             if grants_in(self._roster.hosts):
                 await self.port.users.reconcile()
-            self._roster.admit_apps()
             self._updating_users.clear()
         except (EtcdError, OSError) as error:
             self._updating_users.report(error)

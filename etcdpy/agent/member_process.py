@@ -12,8 +12,6 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-from cluster.storage.directory_file import directory_path, read_directory
-from cluster.storage.disk import RealDisk
 from etcdpy.agent.addresses import client_url, peer_url
 from etcdpy.agent.credentials import PEER
 from etcdpy.agent.directory import Directory, Role, State
@@ -91,13 +89,6 @@ async def run_member(directory: Directory, flags: Mapping[str, object]) -> int:
             except TimeoutError:
                 process.kill()
                 await process.wait()
-
-
-def has_run(directory: Directory) -> bool:
-    """Whether a member has run with this data. It has not after a restore."""
-    with suppress(OSError):  # the member will say what is wrong
-        return bool(read_directory(RealDisk(), directory_path(str(directory.data / "member" / "snap"))).runs)
-    return False
 
 
 def would_be_compiled() -> bool:

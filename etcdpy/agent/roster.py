@@ -49,12 +49,12 @@ class Host(NamedTuple):
 
     @property
     def is_present(self) -> bool:
-        return not self.removed_for and not self.owner
+        return not self.removed_for and not self.name.startswith(APP_ROW)
 
     @property
     def owner(self) -> str:
-        """The id of an application's host. Empty in the row of a host."""
-        return self.address.partition(" ")[0] if self.name.startswith(APP_ROW) else ""
+        """The id of an application's host. Empty in the row of a host, and in a grant that was changed."""
+        return self.address.partition(" ")[0] if self.name.startswith(APP_ROW) and self.version == 1 else ""
 
 
 def parse_name(text: str) -> str:
@@ -86,26 +86,15 @@ def member_addresses(state: State, hosts: Iterable[Host]) -> set[str]:
 
 
 class Roster:
-    def __init__(self, directory: Directory, authority: KeyPair, *, suspends_apps: bool = False) -> None:
-        """With `suspends_apps`, the CRL has all applications until `admit_apps`, also across a restart."""
+    def __init__(self, directory: Directory, authority: KeyPair) -> None:
         self._directory = directory
         self._authority = authority
         self._hosts = {host.id: host for host in read_hosts(directory.roster)}
         self._aged_at = self._saved_at = monotonic()
         revoked = {id for id in credentials.revoked_hosts(directory) if not self.is_removed(id)}
-        suspended = {id for id in revoked if id in self._hosts and self._hosts[id].owner}
-        self._suspends_apps = suspends_apps or bool(suspended)
         # If the only member has lost the file, the CRL is all that keeps removed hosts out.
-        self.merge(Host(id, JUST_REMOVED, 0, "", "") for id in revoked - suspended)
-        credentials.write_revocations(directory, authority, self._locked_out(self._hosts))
-
-    def admit_apps(self) -> None:
-        if self._suspends_apps:
-            credentials.write_revocations(self._directory, self._authority, _removed(self._hosts.values()))
-            self._suspends_apps = False
-
-    def _locked_out(self, rows: dict[str, Host]) -> list[str]:
-        return sorted(id for id, row in rows.items() if row.removed_for or (row.owner and self._suspends_apps))
+        self.merge(Host(id, JUST_REMOVED, 0, "", "") for id in revoked)
+        credentials.write_revocations(directory, authority, _removed(self.hosts))
 
     @property
     def hosts(self) -> list[Host]:
@@ -163,15 +152,15 @@ class Roster:
         self._age()  # first: otherwise, the same time would count once on each host
         merged = dict(self._hosts)
         for host in hosts:
-            merged[host.id] = max(host, merged.get(host.id, host))
+            merged[host.id] = _newer(host, merged.get(host.id, host))
         for id, row in merged.items():
             if not row.removed_for and row.owner in merged and merged[row.owner].removed_for:
                 merged[id] = row._replace(removed_for=JUST_REMOVED)
         merged = {id: host for id, host in merged.items() if host.removed_for <= REMEMBERED_SECONDS}
-        removed = self._locked_out(merged)
+        removed = _removed(merged.values())
         if _without_ages(merged) != _without_ages(self._hosts):
             self._save(merged)
-            if removed != self._locked_out(self._hosts):
+            if removed != _removed(self.hosts):
                 credentials.write_revocations(self._directory, self._authority, removed)
         elif removed and self._aged_at - self._saved_at >= SAVE_AGES_SECONDS:
             with suppress(OSError):  # a full disk only keeps them longer
@@ -188,6 +177,14 @@ class Roster:
     def _save(self, hosts: dict[str, Host]) -> None:
         replace_file(self._directory.roster, json.dumps(sorted(hosts.values())).encode() + b"\n")
         self._saved_at = self._aged_at
+
+
+def _newer(one: Host, other: Host) -> Host:
+    """A grant can only be removed. But an agent that went back to 0.6.0 would let its application set an address."""
+    grants = [row for row in (one, other) if row.owner]
+    if not grants:
+        return max(one, other)
+    return max(grants)._replace(removed_for=max(one.removed_for, other.removed_for))
 
 
 def _without_ages(hosts: dict[str, Host]) -> set[tuple[object, ...]]:

@@ -17,11 +17,10 @@ from etcdpy.agent import credentials, wire
 from etcdpy.agent.addresses import client_url, peer_url
 from etcdpy.agent.app_files import files_of
 from etcdpy.agent.errors import AgentError
-from etcdpy.agent.member_process import has_run
 from etcdpy.agent.users import Users
 from etcdpy.base.pki.certificates import describe
 from etcdpy.base.pki.files import read_certificate, read_pair
-from etcdpy.client import AsyncClient, EtcdError, PermissionDenied, v3
+from etcdpy.client import AsyncClient, EtcdError, PermissionDenied, Unavailable, v3
 from etcdpy.client.http import Request
 from tests.etcdpy.agent.test_commands import agent
 from tests.support.agents import ask, is_served, soon
@@ -132,7 +131,8 @@ def test_a_removal_ends_open_connections_and_the_same_name_does_not_undo_it(host
             await new.put("/shop/a", "1")
             await (app(first, "remove shop") if what == "application" else first.command("remove", name="plain"))
             await app(first, "add shop --prefix /shop/")
-            await are_denied(old.get("/shop/a"), new.get("/shop/a"))
+            results = await asyncio.gather(old.get("/shop/a"), new.call("Lease.LeaseGrant"), return_exceptions=True)
+            assert all(isinstance(result, EtcdError) for result in results), results
         files = kept / "client.pem", kept / "client-key.pem"
         assert not await is_served(client_url(first.address), kept / "ca.pem", files)
         await plain.start(token=await first.token(ttl=99))
@@ -156,9 +156,8 @@ def test_the_agents_renew_the_files_and_never_leave_an_application_without_users
         files.certificate.write_text(credentials.text_of(expired))
         await plain.until(lambda: not credentials.is_due(read_certificate(files.certificate)))
         async with first.store() as store:
-            await store.v2.auth.disable()
-            await store.v3.call("Auth.AuthDisable")
-            await soon(store.v2.auth.enabled)
+            await store.v2.users.remove(describe(present).common_name)
+        await soon(lambda: is_served(client_url(first.address), *files_of(plain.directory, "shop")))
         async with clients(added) as (old, new):
             await new.put("/shop/a", "1")
             await are_denied(old.get("/a"), new.get("/a"))
@@ -190,7 +189,8 @@ def test_the_operators_users_stay_and_a_limited_host_gains_nothing_by_an_applica
             async with clients(added) as (old, _):
                 await are_denied(old.get("/a"))
                 await app(first, "remove shop")
-                await are_denied(old.get("/a"))
+                with pytest.raises(Unavailable):
+                    await old.get("/a")
             assert {*users, *roles} <= {*await store.v2.users.list(), *await store.v2.roles.list()}
         ca, (cert, key) = plain.directory.authority.certificate, plain.directory.client
         login = {"username": "root", "password": "secret"}
@@ -200,20 +200,27 @@ def test_the_operators_users_stay_and_a_limited_host_gains_nothing_by_an_applica
     hosts.run(scenario())
 
 
+async def save(first, backup):
+    root = os.environ | variables_in(await asyncio.to_thread(agent, first.directory.path, "env"))
+    await asyncio.to_thread(subprocess.run, [ETCDPYCTL, "snapshot", "save", backup], env=root, check=True)
+
+
+async def restore(first, backup):
+    await first.stop()
+    shutil.rmtree(first.directory.data)
+    url = peer_url(first.address)
+    flags = f"--data-dir {first.directory.data} --name first --initial-cluster first={url}"
+    words = f"snapshot restore {backup} {flags} --initial-advertise-peer-urls {url}".split()
+    await asyncio.to_thread(subprocess.run, [ETCDPYCTL, *words], check=True)
+
+
 @pytest.mark.long
 def test_a_backup_without_users_never_gives_an_application_all_keys(hosts):
     async def scenario():
         first, backup = await hosts.first(), hosts.path / "a.db"
-        root = os.environ | variables_in(await asyncio.to_thread(agent, first.directory.path, "env"))
-        await asyncio.to_thread(subprocess.run, [ETCDPYCTL, "snapshot", "save", backup], env=root, check=True)
+        await save(first, backup)
         added = await app(first, "add shop --prefix /shop/")
-        await first.stop()
-        assert has_run(first.directory), "an ordinary restart keeps no application out"
-        shutil.rmtree(first.directory.data)
-        url = peer_url(first.address)
-        flags = f"--data-dir {first.directory.data} --name first --initial-cluster first={url}"
-        words = f"snapshot restore {backup} {flags} --initial-advertise-peer-urls {url}".split()
-        await asyncio.to_thread(subprocess.run, [ETCDPYCTL, *words], check=True)
+        await restore(first, backup)
         with patch.object(Users, "reconcile", side_effect=EtcdError("not yet")):
             for _ in range(2):
                 await soon((await first.launch()).is_ready)
@@ -223,5 +230,25 @@ def test_a_backup_without_users_never_gives_an_application_all_keys(hosts):
         async with clients(added) as (old, new):
             await new.put("/shop/a", "1")
             await are_denied(old.get("/a"), new.get("/a"))
+
+    hosts.run(scenario())
+
+
+@pytest.mark.long
+def test_a_backup_with_its_user_does_not_bring_a_removed_application_back(hosts):
+    async def scenario():
+        first, backup = await hosts.first(), hosts.path / "a.db"
+        await app(first, "add shop --prefix /shop/")
+        kept = shutil.copytree(first.directory.apps / "shop", hosts.path / "kept")
+        await save(first, backup)
+        await app(first, "remove shop")
+        await restore(first, backup)
+        url, files = client_url(first.address), (kept / "client.pem", kept / "client-key.pem")
+        with patch.object(Users, "reconcile", side_effect=EtcdError("not yet")):
+            await soon((await first.launch()).is_ready)
+            assert not await is_served(url, kept / "ca.pem", files)
+        await app(first, "add shop --prefix /shop/")
+        assert await is_served(url, *files_of(first.directory, "shop"))
+        assert not await is_served(url, kept / "ca.pem", files)
 
     hosts.run(scenario())
