@@ -1,14 +1,23 @@
 """The keys and certificates of the applications on this host.
 
 A container mounts `apps/NAME`, and may run as any user. So that folder and its files are open to all, and `apps` above
-it keeps the host's other users out. The folder itself is never replaced, because a mount would keep the old one."""
+it keeps the host's other users out. The folder itself is never replaced, because a mount would keep the old one.
+
+A container may also write there. So the agent follows no link, which could lead to its own keys."""
 
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from etcdpy.agent import credentials
 from etcdpy.agent.apps import parse_app_name
@@ -16,18 +25,34 @@ from etcdpy.agent.directory import Directory, replace_file
 from etcdpy.agent.errors import AgentError, Unreachable
 from etcdpy.agent.problems import Problem
 from etcdpy.agent.wire import Message
-from etcdpy.base.pki.certificates import PkiError
-from etcdpy.base.pki.files import DIRECTORY_MODE, PairFiles, read_certificate
+from etcdpy.base.pki.files import DIRECTORY_MODE, PairFiles
 
 log = logging.getLogger(__name__)
 
 OPEN_FOLDER: Final = 0o755
 OPEN_FILE: Final = 0o644
+LONGEST_FILE: Final = 4096
 
 
 def files_of(directory: Directory, name: str) -> tuple[Path, PairFiles]:
     """The authority's certificate, and the application's own files."""
     return directory.apps / name / "ca.pem", PairFiles.of(directory.apps / name / "client.pem")
+
+
+def _read(path: Path) -> bytes:
+    """It never waits, as it would for a pipe. Raises OSError."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+    try:
+        return os.read(descriptor, LONGEST_FILE)
+    finally:
+        os.close(descriptor)
+
+
+def _read_key(path: Path) -> ec.EllipticCurvePrivateKey | None:
+    with suppress(OSError, ValueError, TypeError, UnsupportedAlgorithm):
+        if isinstance(key := load_pem_private_key(_read(path), None), ec.EllipticCurvePrivateKey):
+            return key
+    return None
 
 
 class AppFiles:
@@ -40,7 +65,7 @@ class AppFiles:
         """Returns notes for the user. The key is saved first, so that a repeated command finds its own grant."""
         authority, files = files_of(self._directory, parse_app_name(request["name"]))
         await self._delete_removed()
-        key = credentials.read_key(files.key) or credentials.new_key()
+        key = _read_key(files.key) or credentials.new_key()
         self._directory.apps.mkdir(DIRECTORY_MODE, exist_ok=True)
         self._directory.apps.chmod(DIRECTORY_MODE)  # Docker may have made it, for a mount
         replace_file(files.key, credentials.text_of_key(key).encode(), OPEN_FILE)
@@ -58,12 +83,12 @@ class AppFiles:
                 await self._renew(name)
             except Unreachable:
                 raise
-            except (AgentError, PkiError) as error:
+            except (AgentError, OSError, ValueError, UnsupportedAlgorithm, x509.InvalidVersion) as error:
                 self._renewing.report(f"{name}: {error}")
 
     async def _renew(self, name: str) -> None:
         path = files_of(self._directory, name)[1].certificate
-        if path.exists() and credentials.is_due(present := read_certificate(path)):
+        if path.exists() and credentials.is_due(present := x509.load_pem_x509_certificate(_read(path))):
             renewed = await self._ask({"call": "renew_app", "certificate": credentials.text_of(present)})
             replace_file(path, renewed["certificate"].encode(), OPEN_FILE)
             log.info("the certificate of %s was renewed", name)
@@ -75,7 +100,7 @@ class AppFiles:
         removed = (await self._ask({"call": "apps"}))["removed_ids"] if self._names() else ()
         for name in self._names() if removed else ():
             authority, files = files_of(self._directory, name)
-            if (key := credentials.read_key(files.key)) and credentials.host_id(key.public_key()) in removed:
+            if (key := _read_key(files.key)) and credentials.host_id(key.public_key()) in removed:
                 for path in (authority, *files):
                     path.unlink(missing_ok=True)
                 log.info("the application %s was removed, so its files are deleted", name)
