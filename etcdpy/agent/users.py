@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import random
 import secrets
-from collections.abc import Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Final, NamedTuple
 
 from etcdpy.agent.apps import Rights, grants_in
@@ -49,7 +49,8 @@ class Accounts(NamedTuple):
 class Users:
     """All methods raise EtcdError."""
 
-    def __init__(self, store: Store, roster: Roster) -> None:
+    def __init__(self, store: Store, roster: Roster, exchange: Callable[[], Awaitable[object]]) -> None:
+        self._exchange = exchange
         self._v2, self._v3, self._roster = store.v2, store.v3, roster
         self._one_change = asyncio.Lock()
 
@@ -90,16 +91,21 @@ class Users:
 
     async def _reconcile(self, also_removed: Collection[str]) -> None:
         """It reads the roster after the store, so a user that another host has just deleted is known as removed."""
-        found, rows = await self.read(), self._roster.hosts
+        found = await self.read()
+        if any(not one.is_removed and one.user not in found.v3_roles for one in grants_in(self._roster.hosts)):
+            await self._exchange()  # this host may have missed a removal
+        rows = self._roster.hosts
         grants = grants_in(rows)
         for name in {*also_removed, *(grant.user for grant in grants if grant.is_removed)}:
             await self._remove_role(name, found)
-            # Without its user, a connection that is still open would be v2's guest.
+            # Without its user, a request that is under way would be v2's guest.
             await self._remove_user(name, found, keeps_v2=found.has_open_guest)
         hosts = {PLAIN_PREFIX + row.name for row in rows if row.is_present}
         for name in {PLAIN_PREFIX + row.name for row in rows if row.removed_for} - hosts:
+            if await self._v3_roles_of(name, found) == {HOSTS}:
+                await self._v3.call("Auth.UserDelete", name=name)
             if [*found.v2_users.get(name, ())] == [HOSTS]:
-                await self._remove_user(name, found)
+                await self._v2.users.remove(name)
         present = [grant for grant in grants if not grant.is_removed]
         if not present and HOSTS not in found.v3_roles:
             return
@@ -158,7 +164,7 @@ class Users:
         if name in found.v2_roles:
             await self._v2.roles.remove(name)
 
-    async def _remove_user(self, name: str, found: Accounts, *, keeps_v2: bool = False) -> None:
+    async def _remove_user(self, name: str, found: Accounts, *, keeps_v2: bool) -> None:
         if name in found.v3_users:
             await self._v3.call("Auth.UserDelete", name=name)
         if name in found.v2_users and not keeps_v2:
