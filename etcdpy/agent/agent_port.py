@@ -25,7 +25,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from etcdpy.agent import calls, credentials, firewalls, presence, wire
 from etcdpy.agent.addresses import AGENT_PORT, parse_address
-from etcdpy.agent.app_issuer import AppIssuer
+from etcdpy.agent.app_issuer import UPGRADE_FIRST, AppIssuer
+from etcdpy.agent.apps import grants_in
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import REMOVED, AgentError, Removed
 from etcdpy.agent.roster import Roster, hosts_in, member_addresses, parse_name
@@ -172,6 +173,8 @@ class AgentPort:
         self._roster.refuse_taken(id, name)
         if not token.is_for_member:  # whoever has filled the roster must not keep a member from being replaced
             self._roster.refuse_if_full(id)
+        elif not request.get("knows_apps") and any(not one.is_removed for one in grants_in(self._roster.hosts)):
+            raise AgentError(UPGRADE_FIRST)  # an agent of 0.6.0 would take an application for a host
         for member in await self._store.members() if token.is_for_member else ():
             if member.name not in ("", name) and member.address == address:
                 raise AgentError(

@@ -194,7 +194,8 @@ async def _has_lost_member(directory: Directory, state: State, options: Options,
 
 
 def _request(state: State, token: Token, key: ec.EllipticCurvePrivateKey) -> wire.Message:
-    return {"token": token.text, "name": state.name, "address": state.address, "key": credentials.signing_request(key)}
+    host = {"name": state.name, "address": state.address, "key": credentials.signing_request(key)}
+    return {"token": token.text, "knows_apps": True, **host}
 
 
 def why_unusable(directory: Directory) -> str:
