@@ -1,0 +1,242 @@
+"""An application keeps to its prefix on every route, and whatever happens to the cluster's users."""
+
+import asyncio
+import http.client
+import ssl
+from contextlib import closing
+from unittest.mock import patch
+from urllib.parse import urlsplit
+
+import pytest
+
+from etcdpy.agent import calls, credentials
+from etcdpy.agent.addresses import client_url, peer_url
+from etcdpy.agent.app_files import files_of
+from etcdpy.agent.apps import grants_in
+from etcdpy.agent.errors import AgentError
+from etcdpy.agent.roster import read_hosts
+from etcdpy.base.protocol.methods import METHODS, Who
+from etcdpy.client import EtcdError
+from tests.faults.test_agent_apps import app, are_denied, clients
+from tests.support.agents import ask, is_served, soon
+from tests.support.agents import hosts as hosts
+
+CLOSED = 0
+
+
+def connection(host, at=None):
+    """One of the application `shop` on this host, which stays open between requests."""
+    authority, files = files_of(host.directory, "shop")
+    tls = ssl.create_default_context(cafile=authority)
+    tls.load_cert_chain(*files)
+    return closing(
+        http.client.HTTPSConnection(urlsplit(client_url((at or host).address)).netloc, context=tls, timeout=30)
+    )
+
+
+async def send(link, line, body=None):
+    def exchange():
+        try:
+            link.request(*line.split(), body)
+            response = link.getresponse()
+            return response.status, response.read().decode(errors="replace")
+        except (ConnectionError, ssl.SSLError):
+            link.close()
+            return CLOSED, ""
+
+    return await asyncio.to_thread(exchange)
+
+
+@pytest.mark.long
+def test_no_route_gives_an_application_other_keys_even_if_guests_have_them(hosts):
+    async def scenario():
+        first = await hosts.first()
+        async with first.store() as store:
+            await store.v2.users.add("root", "secret")
+            await store.v2.auth.enable()  # the role guest gets all keys
+            added = await app(first, "add shop --prefix /shop/")
+            await store.v2.set("/a", "hidden")
+            lease = (await store.v3.call("Lease.LeaseGrant", TTL=600))["ID"]
+            await store.v3.put("/a", "hidden", lease=lease)
+        assert not await is_served(peer_url(first.address), *files_of(first.directory, "shop"))
+        async with clients(added) as (_, new):
+            async with new.lock("/shop/lock"):
+                own = (await new.call("Lease.LeaseGrant", TTL=600))["ID"]
+            of_root = [one for one in METHODS if one.who is Who.ROOT and not one.streams_responses]
+            await are_denied(*(new.call(one.path.rpartition(".")[2].replace("/", ".")) for one in of_root))
+            await are_denied(
+                new.call("Lease.LeaseRevoke", ID=lease),
+                new.call("Lease.LeaseTimeToLive", ID=lease, keys=True),
+                new.call("Lease.LeaseLeases"),
+                new.put("/shop/a", "", lease=lease),
+                new.call("Lock.Lock", name=b"/a", lease=own),
+                new.call("Lock.Unlock", key=b"/a"),
+                new.call("Election.Leader", name=b"/a"),
+                new.snapshot(hosts.path / "a.db"),
+                anext(aiter(new.watch("/a"))),
+            )
+        with connection(first) as link:
+            for line in (
+                *("POST /snapshot", "GET /debug/vars", "PUT /config/local/log", "GET /v2/auth/users"),
+                *("GET /v2/keys/a?wait=true", "GET /ui/clients", "GET /ui/sizes", "GET /ui/v3/sizes"),
+            ):
+                assert (await send(link, line))[0] == 401, line
+            assert (await send(link, "POST /v3/kv/range", '{"key": "L2E="}'))[0] == 400
+            for login in ("v2,v3", "v2", "v3", ""):
+                for page in ("search", "v3/keys", "v3/search", "v3/revisions", "v3/leases"):
+                    status, text = await send(link, f"GET /ui/{page}?key=/a&text=hid&login={login}")
+                    assert (status != CLOSED, "hidden" in text) == (True, False), (page, login)
+                assert (await send(link, f"GET /ui/value?key=/a&login={login}"))[0] == 401
+
+    hosts.run(scenario())
+
+
+@pytest.mark.long
+def test_an_odd_name_or_prefix_gives_no_more(hosts):
+    async def scenario():
+        first = await hosts.first()
+        for name, prefix in (("root", "/é%2f?#/"), ("host-first", "/[a-z]+/"), ("guest", "/a"), ("peer", "/_a/b/")):
+            async with clients(await app(first, f"add {name} --prefix {prefix}")) as (old, new):
+                await old.set(f"{prefix}1", "1")
+                await new.put(f"{prefix}1", "1")
+                await are_denied(old.get("/b/1"), new.get("/b/1"), old.users.list(), new.call("Auth.UserList"))
+            await app(first, f"remove {name}")
+        for prefix in ("/", "/_", "/*", "shop", "/a/../", "//", "/_agent/a"):
+            await app(first, f"add shop --prefix {prefix}", 1)
+        async with first.store() as store:
+            assert [user.name for user in await store.v2.users.list()] == ["host-first", "root"]
+
+    hosts.run(scenario())
+
+
+def test_users_can_be_disabled_only_after_the_last_application(hosts):
+    async def scenario():
+        first = await hosts.first()
+        await app(first, "add shop --prefix /shop/")
+        async with first.store() as store:
+            for disable in (store.v2.auth.disable, lambda: store.v3.call("Auth.AuthDisable")):
+                with pytest.raises(EtcdError, match="agent app remove shop"):
+                    await disable()
+            await app(first, "remove shop")
+            await store.v2.auth.disable()
+            await store.v3.call("Auth.AuthDisable")
+
+    hosts.run(scenario())
+
+
+@pytest.mark.long
+def test_a_removed_application_gains_nothing_when_users_are_disabled(hosts):
+    async def scenario():
+        first = await hosts.first()
+        await app(first, "add shop --prefix /shop/")
+        with connection(first) as link:
+            assert (await send(link, "PUT /v2/keys/shop/a"))[0] == 201
+            await app(first, "remove shop")
+            async with first.store() as store:
+                await store.v2.auth.disable()
+            assert (await send(link, "PUT /v2/keys/a"))[0] == CLOSED
+
+    hosts.run(scenario())
+
+
+@pytest.mark.long
+def test_a_member_that_has_missed_the_first_application_refuses_it(hosts):
+    async def scenario():
+        first, second, third = await hosts.members(3)
+        await third.stop()
+        await app(first, "add shop --prefix /shop/")
+        await asyncio.gather(first.stop(), second.stop())
+        await (await third.launch()).until(lambda: third.server)
+        with connection(first, third) as link:
+            assert (await send(link, "POST /snapshot"))[0] == CLOSED
+        await first.launch()
+        await soon(lambda: is_served(client_url(third.address), *files_of(first.directory, "shop")))
+
+    hosts.run(scenario())
+
+
+@pytest.mark.long
+def test_an_agent_that_has_missed_a_removal_does_not_bring_the_user_back(hosts, monkeypatch):
+    monkeypatch.setattr("etcdpy.agent.agent.CONTACT_SECONDS", 600)
+
+    async def scenario():
+        first, second = await hosts.members(2)
+        await soon(second.is_ready)
+        await app(first, "add shop --prefix /shop/")
+
+        async def not_from_first(directory, *rest, ask_all=calls.ask_all):
+            return {} if directory is first.directory else await ask_all(directory, *rest)
+
+        with patch.object(calls, "ask_all", not_from_first):
+            await first.command("remove_app", name="shop")
+        auth = second.server._state_machine.v3.auth
+        async with second.store(second) as store:
+            revision = (await store.v3.call("Auth.AuthStatus"))["authRevision"]
+        await second.until(
+            lambda: auth.revision > revision or grants_in(read_hosts(second.directory.roster))[0].is_removed
+        )
+        assert auth.revision == revision
+
+    hosts.run(scenario())
+
+
+@pytest.mark.long
+def test_the_operators_user_of_v3_outlives_the_host_with_its_name(hosts):
+    async def scenario():
+        first = await hosts.first()
+        await (await hosts.join("plain", first)).stop()
+        async with first.store() as store:
+            await store.v3.call("Auth.UserAdd", name="host-plain", password="secret")
+            await store.v3.call("Auth.RoleAdd", name="few")
+            await store.v3.call("Auth.UserGrantRole", user="host-plain", role="few")
+            await app(first, "add shop --prefix /shop/")
+            await first.command("remove", name="plain")
+            assert (await store.v3.call("Auth.UserGet", name="host-plain"))["roles"] == ["few"]
+
+    hosts.run(scenario())
+
+
+@pytest.mark.long
+def test_a_link_in_the_mounted_folder_gives_no_key_of_the_host(hosts):
+    async def scenario():
+        first = await hosts.first()
+        await app(first, "add shop --prefix /shop/")
+        key = files_of(first.directory, "shop")[1].key
+        key.unlink()
+        key.symlink_to(first.directory.authority.key)
+        await app(first, "add shop --prefix /shop/")
+        is_copied = key.read_bytes() == first.directory.authority.key.read_bytes()
+        assert not is_copied
+
+    hosts.run(scenario())
+
+
+@pytest.mark.long
+def test_no_other_host_changes_a_grant_or_an_address(hosts):
+    async def scenario():
+        first = await hosts.first()
+        plain = await hosts.join("plain", first)
+        await app(first, "add shop --prefix /shop/")
+        rows = {row.name: row for row in read_hosts(first.directory.roster)}
+        moved = [row._replace(version=9, address=plain.address) for row in (rows["first"], rows["app:shop"])]
+        with pytest.raises(AgentError, match="may not"):
+            await ask(plain, first, call="exchange", hosts=moved)
+        await ask(plain, first, call="hosts", address=plain.address, name="first", id=rows["first"].id)
+        # An agent of 0.6.0 takes an application for a host, and lets it set its address.
+        await ask(first, first, call="exchange", hosts=moved[1:])
+        assert {*read_hosts(first.directory.roster)} == {*rows.values()}
+
+    hosts.run(scenario())
+
+
+@pytest.mark.long
+def test_a_host_of_0_6_0_joins_a_cluster_with_applications_only_without_a_member(hosts):
+    async def scenario():
+        first, key = await hosts.first(), credentials.signing_request(credentials.new_key())
+        await app(first, "add shop --prefix /shop/")
+        request = {"call": "join", "name": "old", "address": hosts.new("old").address, "key": key}
+        with pytest.raises(AgentError, match=r"need version 0\.7\.0"):
+            await ask(first, first, **request, token=(await first.token(member=True)).text)
+        assert await ask(first, first, **request, token=(await first.token()).text)
+
+    hosts.run(scenario())
