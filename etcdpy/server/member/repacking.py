@@ -12,6 +12,7 @@ in `etcdpy/server/quota.py` is still above the usual need.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import nullcontext
 from itertools import chain
 from typing import Final
 
@@ -26,6 +27,8 @@ from etcdpy.server.v3.store.record import Record
 from etcdpy.server.v3.trimming import StartSteps
 
 MIN_CHANGE_BYTES: Final = 16 << 20
+WRITE_BYTES: Final = 500
+"""The least that a write counts as a change."""
 STEP_BYTES: Final = 512 << 10
 VISIT_BYTES: Final = 1000
 """A visit takes as long as copying so many bytes."""
@@ -37,18 +40,19 @@ class Repacking:
     def __init__(self, state: StateMachine, start_steps: StartSteps) -> None:
         self._state = state
         self._start_steps = start_steps
-        self._size = state.used_bytes()
+        self._size, self._writes, self._peak = state.used_bytes(), state.count_writes(), resident_bytes()
         self._changed_bytes = 0
         self._is_running = False
 
     def tick(self) -> None:
-        """Half of the store must have changed, so the work is in proportion to that of the clients."""
-        size = self._state.used_bytes()
-        self._changed_bytes += abs(size - self._size)
-        self._size = size
+        """Half of the store must have changed, so the work is in proportion to that of the clients. Its size alone
+        would miss a client that writes as much as it deletes. So the writes count, too, and the process's growth."""
+        size, writes, resident = self._state.used_bytes(), self._state.count_writes(), resident_bytes()
+        self._changed_bytes += max(abs(size - self._size), WRITE_BYTES * (writes - self._writes), resident - self._peak)
+        self._size, self._writes, self._peak = size, writes, max(self._peak, resident)
         if self._is_running or self._changed_bytes < max(size // 2, MIN_CHANGE_BYTES):
             return
-        if resident_bytes() > BASE_MEMORY_BYTES + BYTES_PER_DATA_BYTE * size:
+        if resident > BASE_MEMORY_BYTES + BYTES_PER_DATA_BYTE * size:
             self._changed_bytes, self._is_running = 0, True
             self._start_steps(self._steps(), self._ended)
 
@@ -83,9 +87,8 @@ class Repacking:
         while waiting and store.root is root:  # after a snapshot, the old tree must be freed
             node = waiting.pop()
             if isinstance(node, Directory):
-                waiting += node.children.values()
-                if len(node.children) > MAX_OLD_OBJECTS:
-                    self._state.on_new_containers()
+                with self._state.new_containers() if len(node.children) > MAX_OLD_OBJECTS else nullcontext():
+                    waiting += node.children.values()
                 yield 0
             else:
                 node.value = "".join((node.value, ""))  # a slice or `+` would return the same object

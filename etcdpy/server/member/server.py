@@ -213,7 +213,7 @@ class Server:
         client_bytes = partial(_client_bytes, Share(), self.store.history)
         state = self._state_machine
         garbage = GarbageCollection(time.monotonic, state.used_bytes, client_bytes, state.count_writes)
-        state.on_new_containers = garbage.exclude_large_store
+        state.new_containers = garbage.excluding_large_store
         self.replica.at_each_tick(garbage.check)
         self.replica.at_each_tick(Repacking(state, Work(Share()).start).tick)
         self.replica.at_each_tick(self._sources.event_loop.check)

@@ -11,6 +11,7 @@ from __future__ import annotations
 import struct
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import nullcontext
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
@@ -42,7 +43,7 @@ class StateMachine:
         self.is_divisible = True
         self.v2 = EtcdStateMachine(store)
         self.v3 = VersionedStateMachine()
-        self.on_new_containers: Callable[[], object] = bool  # lets the garbage collector leave them out
+        self.new_containers: Callable[[], Any] = nullcontext  # a context that hides them from the garbage collector
         self._hash: DataHash | None = None
 
     def apply(self, rows: Sequence[Any], position: Position) -> list[Any]:
@@ -121,8 +122,8 @@ class StateMachine:
 
     def freeze(self, with_secret: bool = True) -> FrozenState:
         """The present state. Files that leave the cluster lack the secret that signs tokens."""
-        frozen = FrozenState(self.v2, self.v3, with_secret)
-        self.on_new_containers()
+        with self.new_containers():
+            frozen = FrozenState(self.v2, self.v3, with_secret)
         return frozen
 
     def begin_hash(self) -> DataHash:
@@ -151,9 +152,8 @@ class StateMachine:
         """Raises SnapshotFormatError."""
         if self._hash is not None:
             self._hash.close()
-        with collector_off():
+        with collector_off(), self.new_containers():
             self._load(_Reader(pieces))
-            self.on_new_containers()
 
     def _load(self, reader: _Reader) -> None:
         if reader.has_several_parts:

@@ -22,7 +22,8 @@ from __future__ import annotations
 import gc
 import itertools
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Final
 
 from etcdpy.base.moved import logger_name
@@ -92,8 +93,12 @@ class GarbageCollection:
         if _count_old_objects() > MAX_OLD_OBJECTS:
             self._freeze()
 
-    def exclude_large_store(self) -> None:
-        """Call it when the stores have new containers for all their keys, before a collection can run."""
+    @contextmanager
+    def excluding_large_store(self) -> Iterator[None]:
+        """For code that makes new containers for all keys. No later collection visits them."""
+        if self._may_have_many_keys():
+            _collect_before_freeze(_count_old_objects())
+        yield
         if self._may_have_many_keys():
             gc.freeze()
 
@@ -127,8 +132,7 @@ class GarbageCollection:
             return
         self._new_objects, old = 0, _count_old_objects()
         if old > MAX_OLD_OBJECTS:
-            if old < 2 * MAX_OLD_OBJECTS:  # the last chance for cycles, if it is quick
-                gc.collect()
+            _collect_before_freeze(old)
             gc.freeze()
 
     def _freeze(self) -> None:
@@ -174,6 +178,12 @@ def _count_old_objects() -> int:
     """No bytecode may run while the list exists, because another thread could then run, too. If the list has a tuple
     which that thread is still building, `tuple()` raises SystemError there."""
     return next(map(len, map(gc.get_objects, [2])))
+
+
+def _collect_before_freeze(old_objects: int) -> None:
+    """Frozen garbage would stay for good. Only a collection that is quick may prevent that."""
+    if old_objects < 2 * MAX_OLD_OBJECTS:
+        gc.collect()
 
 
 def _collect() -> int:

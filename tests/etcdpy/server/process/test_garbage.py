@@ -300,7 +300,7 @@ def test_a_full_collection_leaves_out_a_store_that_was_written_deleted_or_receiv
     monkeypatch.setattr(garbage, "NEW_OBJECTS", 500)
     state = StateMachine(Store(history_capacity=10))
     collection = GarbageCollection(lambda: 0.0, state.used_bytes, int, state.count_writes)
-    state.on_new_containers = collection.exclude_large_store
+    state.new_containers = collection.excluding_large_store
     node = Node()
     gc.collect(1)
     cycle = weakref.ref(node)
@@ -315,3 +315,17 @@ def test_a_full_collection_leaves_out_a_store_that_was_written_deleted_or_receiv
     if state.used_bytes():
         state.load(list(state.dump()))
         assert visited() < 10_000
+
+
+@pytest.mark.parametrize("snapshot", [StateMachine.freeze, lambda state: state.load(list(state.dump()))])
+def test_a_snapshot_does_not_keep_the_garbage_of_its_moment_for_good(snapshot):
+    state = StateMachine(Store())
+    collection = GarbageCollection(lambda: 0.0, lambda: 100 * MB)
+    state.new_containers = collection.excluding_large_store
+    node = Node()
+    gc.collect(1)
+    cycle = weakref.ref(node)
+    del node
+    snapshot(state)
+    gc.collect()
+    assert cycle() is None
