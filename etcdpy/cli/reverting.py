@@ -219,8 +219,8 @@ def _where_it_leads(way_back: Request, *, is_incomplete: bool) -> str:
     revision = f", at revision {way_back.until_revision}" if way_back.until_revision else ""
     lines = [
         f"The command below leads to the state just before this run{revision}.",
-        "If this run continued an interrupted one, that state is half reverted: the first run printed the way back to"
-        " the first state.",
+        "If this run continued an interrupted one, that state is half reverted. For the state before both, run the"
+        " last line of the first run instead.",
     ]
     if is_incomplete:
         lines.append("So keep this command. That of the next run leads only to the present state.")

@@ -89,7 +89,7 @@ class TestV3(OnAnyServer):
         assert (done.code, etcd.count(""), "and 100 more" in done.output) == (1, 128, True)
         second = run_last_line(done.errors).output
         assert ("172 to create" in second, "keep this command" in done.output) == (True, True)
-        assert re.search(f"before this run, at revision {then + 2}.\n.*half reverted: the first run", second)
+        assert re.search(f"before this run, at revision {then + 2}.\n.*half reverted.*run the last line", second)
         assert contents(etcd) == expected
         run_last_line(done.output)
         assert contents(etcd) == {}
