@@ -23,6 +23,7 @@ from typing import Final
 
 from cluster.storage.disk import RealDisk, replace_file
 from etcdpy.recovery.archive.folder import LOCK, timelines
+from etcdpy.recovery.archive.segments import OPEN
 from etcdpy.recovery.save import CannotSave
 
 LISTEN_SECONDS: Final = 1.5
@@ -32,6 +33,7 @@ POLL_SECONDS: Final = 0.05
 _RUN: Final = ".follow-"
 _REMOVED: Final = ".removed"
 _GONE: Final = (errno.ENOENT, errno.ESTALE)
+_NO_LOCKS: Final = (errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP)
 
 
 class Claim:
@@ -73,8 +75,11 @@ def claimed(folder: Path) -> Iterator[Claim]:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise CannotSave(_in_use(folder)) from None
+        except OSError as error:
+            if error.errno not in _NO_LOCKS:
+                raise
         earlier = _runs(folder)
-        if any(map(_is_alive, earlier)):
+        if _shows_life(earlier or _files_of_old_release(folder)):
             raise CannotSave(_in_use(folder))
         _fence(earlier)
         _delete_leftovers(folder)
@@ -96,18 +101,26 @@ def _runs(folder: Path) -> list[Path]:
     return sorted(folder.glob(f"{_RUN}*"))
 
 
-def _is_alive(run: Path) -> bool:
-    with suppress(FileNotFoundError):
-        first, deadline = _touched_at(run), time.monotonic() + LISTEN_SECONDS
-        while time.monotonic() < deadline:
-            time.sleep(POLL_SECONDS)
-            if _touched_at(run) != first:
-                return True
+def _files_of_old_release(folder: Path) -> list[Path]:
+    """Before 0.7, a run has no directory. But it appends to its open file, or begins the next one in that timeline."""
+    files = [file for timeline in timelines(folder)[-1:] for file in timeline.glob(f"*{OPEN}")]
+    return [files[0].parent, *files] if files else []
+
+
+def _shows_life(paths: list[Path]) -> bool:
+    first: dict[Path, int] = {}
+    deadline = time.monotonic() + LISTEN_SECONDS
+    while paths and time.monotonic() < deadline:
+        for path in paths:
+            with suppress(FileNotFoundError):
+                if (touched := _touched_at(path)) != first.setdefault(path, touched):
+                    return True
+        time.sleep(POLL_SECONDS)
     return False
 
 
-def _touched_at(run: Path) -> int:
-    handle = os.open(run, os.O_RDONLY)  # NFS refreshes its cache of attributes only at an open
+def _touched_at(path: Path) -> int:
+    handle = os.open(path, os.O_RDONLY)  # NFS refreshes its cache of attributes only at an open
     try:
         return os.fstat(handle).st_mtime_ns
     finally:

@@ -181,6 +181,23 @@ def test_one_of_two_followers_without_a_common_lock_stops(cluster, tmp_path, is_
     assert (len(keys(first.folder)), len(first.spans), Survey(first.folder, verifies=True).damage) == (100, 1, [])
 
 
+@pytest.mark.parametrize("release", ["0.6.0"])
+def test_a_follower_of_an_earlier_release_is_noticed_without_a_common_lock(cluster, previous, tmp_path):  # noqa: F811
+    (tmp_path / "other").mkdir()
+    old = Follow(cluster.endpoints, tmp_path)
+    old.command[:1] = ["env", f"PYTHONPATH={previous}", sys.executable, "-P", "-m", "etcdpy.cli"]
+    with old:
+        old.catch_up()
+        (old.folder / LOCK).unlink()
+        (tmp_path / "other/backup").symlink_to(old.folder)
+        with Follow(cluster.endpoints, tmp_path / "other") as new:
+            eventually(lambda: not (new.is_running and old.is_running), "end of one")
+            assert (new.stop(), "in use by another" in new.log_text) == (1, True)
+        put(cluster, b"key")
+        old.catch_up()
+    assert (keys(old.folder), Survey(old.folder, verifies=True).damage) == ([b"key"], [])
+
+
 def test_the_manuals_slow_copy_under_writes_is_whole(cluster, tmp_path):
     """Each copy outlasts several log files."""
     command = Page("docs/etcdpyctl.md", "Continuous backups").example("rclone")

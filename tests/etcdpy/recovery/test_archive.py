@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import gc
 import json
 import os
@@ -693,3 +694,13 @@ def test_an_invalid_or_ambiguous_time_is_refused(in_berlin, text):
 def test_a_zone_of_the_other_season_is_not_ignored(in_berlin, text):
     with pytest.raises(ValueError, match="add its offset"):
         parse(text, 1798380187 * SECOND)
+
+
+@pytest.mark.parametrize("number", [errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP])
+def test_a_file_system_that_refuses_all_locks_can_hold_a_backup(tmp_path, monkeypatch, number):
+    def refuse(*_):
+        raise OSError(number, os.strerror(number))
+
+    monkeypatch.setattr("fcntl.flock", refuse)
+    with claimed(tmp_path) as claim:
+        assert claim.directory.is_dir()
