@@ -88,8 +88,7 @@ class Feed:
             ]
             return Batch(Cursor(*cursor), Head(*head), entries, sent, now())
         except (ValueError, TypeError):
-            self.close()
-            raise FeedError(self.endpoint.url, "the response is incomplete, or not from etcdpy") from None
+            raise self._failed("the response is incomplete, or not from etcdpy") from None
 
     def save_base(self, file: Path, after: Cursor | None, history: int, progress: Progress) -> SavedBase:
         """Has its own connection, so another thread may call it. Also raises OSError. It takes no base that an alarm
@@ -104,12 +103,11 @@ class Feed:
                 header = read_base(Path(download.readable()), verifies=True)
                 named = named_in(Path(download.readable()), header)
             except DataCorrupt:
-                raise FeedError(self.endpoint.url, "the snapshot was damaged on its way") from None
+                raise own._failed("the snapshot was damaged on its way") from None
             if history not in (0, header.label.history):
-                raise FeedError(self.endpoint.url, "its base is from another history", UNUSABLE_BASE)
+                raise own._failed("its base is from another history", UNUSABLE_BASE)
             if is_named(header.member, named):
-                reason = "the alarm CORRUPT may name this member, so its base is not used"
-                raise FeedError(self.endpoint.url, reason, UNUSABLE_BASE)
+                raise own._failed("the alarm CORRUPT may name this member, so its base is not used", UNUSABLE_BASE)
             download.keep()
         return SavedBase(file, header._replace(named=named), Batch(header.cursor, header.head, [], sent, received))
 
@@ -124,16 +122,15 @@ class Feed:
                 has_answered = True
                 self.history = int(response.getheader(HISTORY_HEADER, "0"), 16)
                 if response.status in (200, COMPACTED) and history not in (0, self.history):
-                    self.close()
-                    raise FeedError(self.endpoint.url, "the cluster has another history than the backup", OTHER_HISTORY)
+                    raise self._failed("the cluster has another history than the backup", OTHER_HISTORY)
                 if response.status != 200:
-                    reason = refusal_text(response)
-                    self.close()
-                    raise FeedError(self.endpoint.url, reason, response.status)
+                    raise self._failed(refusal_text(response), response.status)
                 socket.settimeout(silence_seconds)
                 while piece := response.read(PIECE_BYTES):
                     yield piece
         except (OSError, HTTPException, ValueError) as error:
-            self.close()
-            reason = failure_text(self.endpoint, error, is_sent=is_sent, has_answered=has_answered)
-            raise FeedError(self.endpoint.url, reason) from None
+            raise self._failed(failure_text(self.endpoint, error, is_sent=is_sent, has_answered=has_answered)) from None
+
+    def _failed(self, reason: str, status: int = 0) -> FeedError:
+        self.close()
+        return FeedError(self.endpoint.url, reason, status)

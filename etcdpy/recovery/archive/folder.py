@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from contextlib import suppress
 from copy import copy
-from functools import cached_property, partial
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
@@ -57,10 +57,10 @@ class Survey:
     def _summarize(self, found: list[Timeline]) -> None:
         self.timelines = found
         self.histories = find_histories(found)
-        self.spans = [span for timeline in self.timelines for span in timeline.spans]
-        self.damage = [line for timeline in self.timelines for line in timeline.damage]
-        self.mix = find_mix(self.timelines)
-        self.reaches_end = bool(self.timelines) and self.timelines[-1].reaches_end
+        self.spans = [span for timeline in found for span in timeline.spans]
+        self.damage = [line for timeline in found for line in timeline.damage]
+        self.mix = find_mix(found)
+        self.reaches_end = bool(found) and found[-1].reaches_end
         if self.reaches_end and self.lacks_last_files and self.spans[-1].segments and found[-1].path != self.folder:
             last = self.spans[-1].segments[-1]
             self.damage.append(f"{last.path}: the log after this file, from {show(last.last.time)} on, is missing")
@@ -79,8 +79,7 @@ class Survey:
         folder = self.folder.resolve()
         with suppress(OSError):
             if self._all and folder in (paths := timelines(folder.parent)):
-                read = partial(Timeline, verifies=self._verifies, on_read=bool)
-                return [self._all[0] if path == folder else read(path) for path in paths]
+                return [self._all[0] if path == folder else Timeline(path, verifies=self._verifies) for path in paths]
         return self._all
 
     def _count(self, path: Path) -> None:

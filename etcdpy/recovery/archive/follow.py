@@ -107,7 +107,7 @@ class Follower:
         self._claim.verify()
         gap = "its last log file is missing"
         if self._writer is None:
-            found = (Timeline(path, verifies=False, on_read=bool) for path in reversed(timelines(self._folder)))
+            found = (Timeline(path, verifies=False) for path in reversed(timelines(self._folder)))
             self._last = next((timeline for timeline in found if timeline.marks), None)
             try:
                 self._writer = self._resume()

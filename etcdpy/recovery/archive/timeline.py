@@ -111,7 +111,7 @@ class Timeline:
     """`spans` and `marks` have the oldest first. `segments` has all readable log files, also those without a base.
     `damage` has a line for each damaged or missing file."""
 
-    def __init__(self, path: Path, *, verifies: bool, on_read: Callable[[Path], object]) -> None:
+    def __init__(self, path: Path, *, verifies: bool, on_read: Callable[[Path], object] = bool) -> None:
         """Without `verifies`, it reads only the ends of files. Raises OSError."""
         self.path = path
         self.damage: list[str] = []
