@@ -9,6 +9,7 @@ import time
 import pytest
 
 from etcdpy.testing.cluster import PROGRAM
+from tests.faults.test_histories import history_of
 from tests.support import forking
 from tests.support.cluster import Cluster, clean_environment, eventually
 from tests.support.etcd_data import NO_FSYNC, VERSIONS, Api, etcd, etcdpyctl, everything, fill, run, tool, tree
@@ -333,3 +334,19 @@ def test_v2_keys_and_users(version, snapshot_count):
         found[-1]["roles"] = [role for role in found[-1]["roles"] if role["role"] != "guest"]
         assert found == expected
         assert member.put("/next", value="1").node["modifiedIndex"] > index + 3
+
+
+def test_each_takeover_of_one_directory_begins_a_history_that_survives_a_restart(tmp_path):
+    with etcd("3.6.5") as cluster:
+        [member], ids = cluster.members, []
+        member.stop()
+        shutil.copytree(member.data_dir, tmp_path / "copy")
+        change_executable(member)
+        for is_takeover in (True, False, True):
+            if is_takeover:
+                shutil.rmtree(member.data_dir)
+                shutil.copytree(tmp_path / "copy", member.data_dir)
+            start(member)
+            ids.append(history_of(member))
+            member.kill()
+    assert ids[0] == ids[1] != ids[2]
