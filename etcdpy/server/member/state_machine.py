@@ -123,8 +123,7 @@ class StateMachine:
     def freeze(self, with_secret: bool = True) -> FrozenState:
         """The present state. Files that leave the cluster lack the secret that signs tokens."""
         with self.new_containers():
-            frozen = FrozenState(self.v2, self.v3, with_secret)
-        return frozen
+            return FrozenState(self.v2, self.v3, with_secret)
 
     def begin_hash(self) -> DataHash:
         """A hash of the present state. `load` closes it, so that the memory needn't hold two states."""
