@@ -7,11 +7,17 @@ import shutil
 import signal
 import subprocess
 import sys
+from contextlib import closing
 from urllib.request import urlopen
 
 import pytest
 
+from cluster.committed_log import Cursor
+from etcdpy.recovery.archive.feed import Feed, FeedError
 from etcdpy.recovery.archive.folder import LOCK, Survey
+from etcdpy.recovery.follow_endpoints import Endpoints, NoMember
+from etcdpy.recovery.snapshot_file import no_progress
+from etcdpy.server.member.log_feed import COMPACTED, OTHER_HISTORY
 from tests.e2e.test_snapshot import ctl, restore
 from tests.faults.test_point_in_time import keys, lose_disks, put
 from tests.faults.test_rolling_upgrade import ROOT, previous, use  # noqa: F401  # a fixture
@@ -106,6 +112,33 @@ def test_a_foreign_endpoint_is_skipped_also_while_the_real_one_is_down(cluster, 
         cluster.members[0].restart()  # the base after this gap must not be the first endpoint's either
         follow.catch_up()
     assert (keys(follow.folder), len(follow.spans)) == ([b"real"], 2)
+
+
+def test_two_foreign_endpoints_with_different_histories_are_no_majority(cluster):
+    with Cluster(1) as other:
+        histories = {member.endpoint: history_of(member) for member in (*cluster.members, *other.members)}
+        endpoints = Endpoints([Feed(url, None, None) for url in histories], print)
+        with pytest.raises(NoMember):
+            endpoints.entries(Cursor(1, 1, 1, 1), 1)
+    assert endpoints.foreign == histories
+
+
+def test_the_id_decides_where_the_cursor_fits_or_is_compacted(cluster, tmp_path):
+    def refusal(history):
+        with pytest.raises(FeedError) as refused:
+            feed.entries(cursor, history)
+        return refused.value.status
+
+    [member] = cluster.members
+    own = history_of(member)
+    with closing(Feed(member.endpoint, None, None)) as feed:
+        cursor = feed.save_base(tmp_path / "base", None, own, no_progress).header.cursor
+        assert refusal(own + 1) == OTHER_HISTORY
+        member.kill()  # so it forgets this reader
+        cluster.start()
+        put(cluster, b"key")
+        member.restart()
+        assert (refusal(own), refusal(own + 1)) == (COMPACTED, OTHER_HISTORY)
 
 
 def test_a_member_on_an_old_copy_of_its_files_is_another_history_although_its_log_is_longer(cluster, tmp_path):
