@@ -7,6 +7,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from contextlib import closing
 from urllib.request import urlopen
 
@@ -229,6 +230,39 @@ def test_a_follower_of_an_earlier_release_is_noticed_without_a_common_lock(clust
         put(cluster, b"key")
         old.catch_up()
     assert (keys(old.folder), Survey(old.folder, verifies=True).damage) == ([b"key"], [])
+
+
+def copy_by_the_manual(folder):
+    command = Page("docs/etcdpyctl.md", "Continuous backups").example("rclone")
+    command = command.replace("rclone", f"{program('rclone')} --config= --retries=1")
+    command = command.replace("/var/lib/etcdpy-archive", str(folder)).replace("remote:", f"{folder.parent}/")
+    subprocess.run(["sh", "-c", command], check=True)
+    return folder.parent / "etcdpy-archive"
+
+
+def test_the_manuals_copy_replaces_a_file_that_has_grown(cluster, tmp_path):
+    with Follow(cluster.endpoints, tmp_path) as follow:
+        for key in (b"first", b"second"):
+            follow.catch_up()
+            put(cluster, key)
+            follow.catch_up()
+            assert key in keys(copy_by_the_manual(follow.folder))
+
+
+def test_the_manuals_copy_outlives_a_host_that_returns_empty(cluster, tmp_path):
+    put(cluster, b"key")
+    with Follow(cluster.endpoints, tmp_path) as follow:
+        follow.catch_up()
+        begun = time.time()
+        copy_by_the_manual(follow.folder)
+        follow.kill()
+        shutil.rmtree(follow.folder)
+        lose_disks(cluster)
+        cluster.start()
+        eventually(lambda: int(time.time()) > begun, "another name for the subfolder")
+        follow.catch_up()
+    refused = ctl("snapshot", "restore", copy_by_the_manual(follow.folder), "--data-dir", tmp_path / "new")
+    assert (refused.returncode, re.findall(r"(\d+) keys", refused.stderr)) == (1, ["1", "0"])
 
 
 def test_the_manuals_slow_copy_under_writes_is_whole(cluster, tmp_path):
