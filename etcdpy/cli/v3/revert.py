@@ -74,7 +74,7 @@ def revert(
     reverting.require_terminal(dry_run=dry_run, yes=yes)
     plan, granted_ttls = asyncio.run(_plan(target, request, _from_backup(request) if source else None))
     added = space.added_by_v3(plan.changes, from_history=source is None)
-    needed = NeededSpace(target, added, None if source else until_revision)
+    needed = NeededSpace(target, added, None if source else until_revision, space.added_on_etcd(plan.changes))
     warning = STOP_THE_CONTROLLERS if any(map(v3.is_of_kubernetes, plan.changes)) else ""
     if not reverting.confirm(plan, needed, dry_run=dry_run, yes=yes, warning=warning):
         return

@@ -6,6 +6,7 @@ deletion, and its return would need 120 %. The revert would stop halfway, and th
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterable
 from contextlib import suppress
@@ -25,6 +26,11 @@ FULLEST_PERCENT: Final = 99
 """The rest is for the other writers."""
 COMFORTABLE_PERCENT: Final = 80
 
+_PAGE_BYTES: Final = 4096
+_FILLED_BYTES: Final = _PAGE_BYTES * 9 // 10
+_RECORD_BYTES: Final = 70
+_WITH_BRANCHES: Final = 1.05
+
 _METRICS: Final = ("etcd_mvcc_db_total_size_in_bytes", "etcd_server_quota_backend_bytes")
 
 
@@ -33,6 +39,7 @@ class Usage(NamedTuple):
 
     used: int
     quota: int
+    is_etcd: bool = False
 
     def percent_with(self, added: int) -> float:
         return 100 * (self.used + added) / self.quota
@@ -50,6 +57,17 @@ def added_by_v3(changes: list[Change[Item]], *, from_history: bool) -> int:
     return added if puts else 0
 
 
+def added_on_etcd(changes: list[Change[Item]]) -> int:
+    """etcd stores the key with each version, and counts whole pages. A leaf of its tree has at least two records, so
+    two values of 2,100 bytes take two pages."""
+    added = 0.0
+    for key, _, wanted in changes:
+        record = _RECORD_BYTES + _length(key) + (0 if wanted is None else len(wanted.value))
+        per_leaf = max(2, _FILLED_BYTES // record)
+        added += math.ceil(per_leaf * record / _PAGE_BYTES) * _PAGE_BYTES / per_leaf
+    return int(added * _WITH_BRANCHES)
+
+
 def added_by_v2(changes: Iterable[Change[Entry]]) -> int:
     """At the fullest moment: deletions come first, but a value may shrink last."""
     added = 0
@@ -61,15 +79,17 @@ def added_by_v2(changes: Iterable[Change[Entry]]) -> int:
 
 def read_usage(member: Client) -> Usage | None:
     """None if it has no quota, or doesn't tell. The status may need more rights, and lacks the quota in etcd 3.5."""
+    metrics = ""
+    with suppress(EtcdError):
+        metrics = member.run(member.session.ask(Request("GET", "/metrics"))).text()
+    is_etcd = "\netcd_" in metrics and "\netcdpy_" not in metrics
     with suppress(EtcdError), v3_client_like(member) as v3:
         status = v3.call("Maintenance.Status")
         if status.get("dbSizeQuota", 0) > 0:
-            return Usage(status["dbSize"], status["dbSizeQuota"])
-    with suppress(EtcdError):
-        text = member.run(member.session.ask(Request("GET", "/metrics"))).text()
-        used, quota = (re.search(rf"^{name} (\d\S*)$", text, re.MULTILINE) for name in _METRICS)
-        if used and quota and float(quota[1]):
-            return Usage(int(float(used[1])), int(float(quota[1])))
+            return Usage(status["dbSize"], status["dbSizeQuota"], is_etcd)
+    used, quota = (re.search(rf"^{name} (\d\S*)$", metrics, re.MULTILINE) for name in _METRICS)
+    if used and quota and float(quota[1]):
+        return Usage(int(float(used[1])), int(float(quota[1])), is_etcd)
     return None
 
 
