@@ -96,6 +96,17 @@ def test_after_a_member_has_returned_empty_restore_and_revert_offer_both_histori
     assert "Made 50 of 50" in ctl(*offered_commands(ctl("v3", *words))[0], "--yes").stdout
 
 
+def test_a_revert_warns_of_a_foreign_history_although_the_folder_also_has_its_own(cluster, tmp_path):
+    with Cluster(1) as foreign:
+        for one in (cluster, foreign):
+            with Follow(one.endpoints, tmp_path) as follow:
+                follow.catch_up()
+                follow.stop()
+    refused = ctl("v3", "revert", "/app/", "--from", follow.folder, "--dry-run", f"--endpoints={cluster.endpoints[0]}")
+    previews = [ctl(*words, "--dry-run").stderr for words in offered_commands(refused)]
+    assert ["another cluster" in text for text in previews] == [False, True]
+
+
 def test_a_foreign_endpoint_is_skipped_also_while_the_real_one_is_down(cluster, tmp_path, port):
     with (
         Cluster(1, start=False) as foreign,

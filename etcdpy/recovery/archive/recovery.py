@@ -34,9 +34,11 @@ def load_archive(
     progress: Progress,
     tell: Callable[[str], object],
     verifies: bool = True,
+    on_history: Callable[[Survey], object] = bool,
 ) -> StateMachine:
     """The state with which a new cluster begins. `tell` gets its time, warnings, and what is lost. Without `verifies`,
-    a base that may differ from the cluster's state is used all the same. Raises InvalidSnapshot and OSError."""
+    a base that may differ from the cluster's state is used all the same. `on_history` gets the part of the folder
+    that the state is from. Raises InvalidSnapshot and OSError."""
     survey, playback = Survey(folder, verifies=False), None
     lines: list[str] = []
     if not survey.damage:
@@ -47,6 +49,7 @@ def load_archive(
         playback = play(survey, until, progress, lines.append, verifies=verifies)
     for line in (*(f"Warning: a file is damaged or missing: {one}" for one in survey.damage), *lines):
         tell(line)
+    on_history(choose(survey, until, partial(_describe_keys, progress)))
     machine, keys = playback.machine, playback.machine.v3.store.keys
     tell(
         f"Used the state of {show(playback.time)}: {len(keys.living)} v3 keys at revision {keys.revision},"

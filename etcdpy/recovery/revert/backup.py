@@ -12,7 +12,7 @@ from cluster.storage.failures import DataCorrupt
 from cluster.storage.read_only_disk import ReadOnlyDisk
 from cluster.storage.snapshot_format import SnapshotReader
 from etcdpy.client.v3.values import Item, key_range
-from etcdpy.recovery.archive.folder import is_archive
+from etcdpy.recovery.archive.folder import Survey, is_archive
 from etcdpy.recovery.archive.recovery import load_archive
 from etcdpy.recovery.history_choice import THE_END, Until
 from etcdpy.recovery.revert.plan import Entry
@@ -35,8 +35,9 @@ class Backup:
         """The reason why it says nothing about v2. If that counted as an empty store, a revert would delete all."""
         with collector_off():
             if is_archive(path):
-                self._state = load_archive(path, until, bump_revision=0, progress=progress, tell=tell)
-                self._read_members(path.rglob("*.base"))
+                self._state = load_archive(
+                    path, until, bump_revision=0, progress=progress, tell=tell, on_history=self._inspect_history
+                )
                 return
             if path.is_dir():
                 raise InvalidSnapshot(f"--from {path} is neither a snapshot file nor a folder of `snapshot follow`")
@@ -53,6 +54,9 @@ class Backup:
             self._inspect_file_of_etcd(path)
         else:
             self._read_members([path])
+
+    def _inspect_history(self, history: Survey) -> None:
+        self._read_members(base.path for span in history.spans for base in span.bases)
 
     def _read_members(self, snapshots: Iterable[Path]) -> None:
         for path in snapshots:
