@@ -313,3 +313,33 @@ def test_new_ext4_volumes_take_a_restore_and_a_backup(cluster, tmp_path):
             cluster.kill()
         assert ctl("backup", *places, f"--backup-dir={tmp_path}/copy").returncode == 0
         assert all((disk.mount_point / "lost+found").is_dir() for disk in disks)
+
+
+@pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))
+def test_the_manuals_restores_work_on_a_mount_point(cluster, tmp_path):
+    [member] = cluster.members
+    with Follow(cluster.endpoints, tmp_path) as follow:
+        words = {
+            "4710": put(cluster, b"key"),
+            ". /etc/etcdpy/etcdpy.env": f"NAME={member.name} ETCD_INITIAL_CLUSTER={member.name}={member.peer_url}",
+            "https://$ADDRESS:2380": member.peer_url,
+            "/var/backups/etcdpy.db": follow.folder,
+            "/var/lib/etcdpy-archive": follow.folder,
+            "/var/lib/etcdpy": member.data_dir,
+            "etcdpyctl": follow.command[0],
+            "systemctl": "true",
+        }
+        follow.catch_up()
+    lose_disks(cluster)
+    first, second = re.findall(r"```sh\n([^`]*token after-the-[^`]*)```", (ROOT / "docs/operations.md").read_text())
+    with loop_disks([member.data_dir], 64):
+        for command in (first, second):
+            for old, new in words.items():
+                command = command.replace(old, str(new))
+            subprocess.run(["sh", "-c", command], check=True)
+            try:
+                cluster.start()
+                with cluster.client_v3() as etcd:
+                    assert etcd.delete_prefix("key") == 1
+            finally:
+                cluster.kill()

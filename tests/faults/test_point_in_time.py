@@ -109,7 +109,7 @@ def test_a_deleted_prefix_comes_back_after_a_failover_and_the_loss_of_all_disks(
         [deletion] = set(re.findall(r"revision (\d+)  delete", documented("log")))
         initial = ",".join(f"{member.name}={member.peer_url}" for member in cluster.members)
         for member in cluster.members:
-            words = {"revision 4710": f"revision {int(deletion) - 1}", "/var/lib/etcdpy-restored": member.data_dir}
+            words = {"revision 4710": f"revision {int(deletion) - 1}", "/var/lib/etcdpy/restored": member.data_dir}
             documented("restore", **words, **{"$NAME": member.name, "$ETCD_INITIAL_CLUSTER": initial})
         cluster.start()
         with cluster.client_v3() as restored:
