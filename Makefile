@@ -49,7 +49,7 @@ help:
 	@echo 'make install             install everything into .venv'
 	@echo 'make clean               delete .venv, build/ and caches, but keep ./data and ./pki'
 	@echo 'make compiled            compile the performance-critical modules into build/'
-	@echo 'make guided              the same with profile-guided optimisation, in 15 to 30 minutes'
+	@echo 'make guided              the same with profile-guided optimisation, which takes three times the CPU time'
 	@echo 'make wheel               pack the guided modules into a wheel in dist/, for machines without a compiler'
 	@echo 'make lock                update requirements*.txt to the newest versions'
 	@echo
