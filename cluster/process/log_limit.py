@@ -21,7 +21,7 @@ class LogLimit:
     def __init__(self, seconds: float, lines: int = 1, clock: Callable[[], float] | None = None) -> None:
         self._seconds = seconds
         self._lines = lines
-        self._clock = clock or time.monotonic
+        self._clock = clock or (lambda: time.monotonic())
         self._ends_at = -math.inf
         self._passed: set[Hashable] = set()
         self._skipped = 0
