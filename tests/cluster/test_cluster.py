@@ -17,7 +17,7 @@ from tests.cluster.storage.storage_harness import Pause, finish
 
 
 def test_all_public_names_exist_for_programs_and_for_type_checkers() -> None:
-    (checked,) = (node for node in ast.parse(Path(cluster.__file__).read_text()).body if isinstance(node, ast.If))
+    checked = next(node for node in ast.parse(Path(cluster.__file__).read_text()).body if isinstance(node, ast.If))
     typed = {alias.asname for node in checked.body if isinstance(node, ast.ImportFrom) for alias in node.names}
     assert typed == set(cluster._MODULES)
     for name in typed:

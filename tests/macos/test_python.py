@@ -74,5 +74,5 @@ def test_the_lower_level_of_the_library_does_not_fork(mac):
 
 
 def test_the_library_makes_snapshots_and_starts_from_them(mac):
-    assert mac.python(COUNTER, f"http://127.0.0.1:{free_port()}") == "4 3\n"
+    assert mac.python(COUNTER, f"http://127.0.0.1:{free_port()}") == "4 4\n"  # the stop makes the last snapshot
     assert any(".snap" in path.name for path in mac.synced())
