@@ -54,6 +54,8 @@ class State:
     """The digest of the last token that was used."""
     lost_address: str = ""
     """The host goes back to it if it returns: at boot, another network may only have been faster."""
+    former_address: str = ""
+    """Where the only voter was before it moved. If it is a clone, its original may still start there."""
     is_address_provisional: bool = False
     """The first host began without a default route, perhaps at boot, and no other host depends on its address yet."""
     has_image_names: bool = False

@@ -55,8 +55,7 @@ class MemberHost:
         self._roster = Roster(directory, self._authority)
         self._id = credentials.own_id(directory)
         known = self._roster.get(self._id)
-        self._former_address = known.address if known else ""
-        if not self._former_address:
+        if known is None or not known.address:
             self._record_address()
         self._updating_users = Problem("can't update the users of hosts and applications")
         self.local = Store(directory, [state.local])
@@ -97,8 +96,8 @@ class MemberHost:
         await self.supervisor.correct_peer_url(members)
         if sum(not member.is_learner for member in members) == 1:
             self._record_address()
-            if self._former_address not in ("", self._state.address):
-                await presence.greet(self._directory, self._state, [self._former_address], self.port.age)
+            if self._state.former_address:
+                await presence.greet(self._directory, self._state, [self._state.former_address], self.port.age)
 
     async def reconcile_users(self) -> None:
         """A cluster that never had an application is not even asked."""

@@ -109,6 +109,7 @@ def _resume(directory: Directory, saved: State, state: State) -> State:
     has_moved = (state.address, state.local) != (saved.address, saved.local)
     if state.address != saved.address:
         log.warning("this host's address has changed from %s to %s", saved.address, state.address)
+        state = replace(state, former_address=saved.address if state.voters == [state.address] else "")
     if not state.role.has_member:
         directory.drop_member()  # a crash may have interrupted this
     elif not state.peers and state.role is Role.MEMBER:  # version 0.6.0 has these addresses in the peer URLs
@@ -152,6 +153,8 @@ async def _claim_address(directory: Directory, saved: State, state: State, join:
     if why_unusable(directory):
         return
     others = {*member_addresses(state, read_hosts(directory.roster)), *saved.voters, join}
+    if state.voters == [state.address]:
+        others.add(saved.former_address)
     try:
         greetings = await presence.greet(directory, state, others)
         has_arbiter = any(map(presence.is_upgraded, greetings.values()))

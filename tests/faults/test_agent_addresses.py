@@ -41,14 +41,25 @@ def test_of_two_machines_with_one_key_the_second_stops_and_changes_nothing(hosts
 
 
 @pytest.mark.long
-def test_the_only_member_stops_if_its_clone_has_started_first(hosts):
+@pytest.mark.parametrize("restarts", [0, 1])
+def test_the_only_member_stops_if_its_clone_has_started_first(hosts, restarts):
     async def scenario():
         original = await hosts.first()
         await original.stop()
         await all_ready(clone := await original.clone().launch())
+        for _ in range(restarts):
+            await clone.until(lambda: clone.address in clone.directory.roster.read_text())
+            await clone.stop()
+            await all_ready(await clone.launch())
         with pytest.raises(Duplicate, match=clone.address):
             await asyncio.wait_for((await original.launch()).task, SECONDS)
         assert not clone.task.done()
+
+        await clone.stop()
+        await all_ready(await original.launch())
+        files = clone.files()
+        assert f"already running at {original.address}" in await refusal(clone)
+        assert clone.files() == files
 
     hosts.run(scenario())
 
