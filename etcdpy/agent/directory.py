@@ -93,6 +93,7 @@ class Directory:
         self.roster = path / "hosts.json"
         self.control = path / "control.sock"
         self.starter = path / "started-by"
+        self.compose_names = path / "compose-names"
         self.asked = path / "asked-by-container"
         self.apps = path / "apps"
         self.data = path / "data"
@@ -201,7 +202,8 @@ class Directory:
             self.state.rename(self._former_state)
         _sync_folder(self.path)
         self._drop_apps()
-        for path in (self.pki, self.data, self.removed_data, self.roster, self.asked, self._former_state):
+        of_dns = (self.asked, self.compose_names)
+        for path in (self.pki, self.data, self.removed_data, self.roster, *of_dns, self._former_state):
             _delete(path)
 
 

@@ -14,6 +14,7 @@ from time import monotonic
 from typing import Any, Final
 
 from etcdpy.agent import docker_advice
+from etcdpy.agent.compose_names import ComposeNames
 from etcdpy.agent.containers import docker_url
 from etcdpy.agent.directory import Directory
 from etcdpy.agent.docker_advice import Resolver
@@ -39,6 +40,7 @@ class DockerDns:
         """`address` is the host's, and `chosen` that of `--dns-listen`. `say` gets each new advice."""
         self.listening = [chosen or Address(address, PORT)]
         """By default, the address of Docker's bridge joins it, which no DHCP server changes."""
+        self.compose_names = ComposeNames(directory)
         self._directory, self._address, self._chosen, self._say = directory, address, chosen, say
         self._bridge = ""
         self._advice = ""

@@ -85,6 +85,7 @@ class Settings(NamedTuple):
     metrics_listen: Listen | None = None
     forwards_for: Callable[[str], bool] = lambda _: True
     hidden_from: Callable[[str], Collection[bytes]] | None = None
+    compose_names: dict[bytes, None] | None = None
 
 
 @click.command()
@@ -157,7 +158,8 @@ async def serve_dns(
             await loader.completed.wait()
             zone.set_addresses(hosts(await own_address_async(etcd.session)))
 
-    zone = Zone(domain, serial=int(time.time()), ttl=ttl, addresses=hosts(own_address(etcd.session, 0)))
+    addresses = hosts(own_address(etcd.session, 0))
+    zone = Zone(domain, serial=int(time.time()), ttl=ttl, addresses=addresses, compose_names=settings.compose_names)
     # Without --forward, only the addresses of registered host names are asked for.
     forwarder = Forwarder(Upstreams(settings.forward or [RESOLV_CONF], settings.listen))
     limit = ClientLimit(settings.client_limit) if settings.client_limit else None

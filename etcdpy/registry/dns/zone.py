@@ -67,6 +67,7 @@ PORT: Final = slice(14, 16)
 """Its place in an SRV record."""
 
 KEPT_PATTERNS: Final = 100
+KEPT_COMPOSE_NAMES: Final = 4_096
 ADDRESSES: Final = "addr"
 """The label above the names that stand for one address, such as `10-0-0-1.addr`."""
 
@@ -150,7 +151,17 @@ class Name:
 class Zone:
     """Names are encoded and in lower case. `addresses` are those of this DNS server."""
 
-    def __init__(self, domain: str, *, serial: int, ttl: int, addresses: Iterable[str] = ()) -> None:
+    def __init__(
+        self,
+        domain: str,
+        *,
+        serial: int,
+        ttl: int,
+        addresses: Iterable[str] = (),
+        compose_names: dict[bytes, None] | None = None,
+    ) -> None:
+        self._compose_names = {} if compose_names is None else compose_names
+        """Names such as `api.shop`, also those that have no instance any more. The last one has changed last."""
         self.is_complete = False
         """Whether the first copy of the store has arrived."""
         self.names: dict[bytes, Name] = {}
@@ -190,6 +201,9 @@ class Zone:
         old = self._entries.pop(key, {})
         if entry:
             self._entries[key] = entry
+        for name, records in (*old.items(), *entry.items()):
+            if type(records) is InProject:
+                self._remember(name.removesuffix(self._domain) + b"\0")
         for name, records in entry.items():
             found = self._add(name)
             found.entries[key] = records
@@ -201,6 +215,12 @@ class Zone:
             self._prune(name)
         if key != OWN and (self._server in entry) != (self._server in old):
             self._put_own()
+
+    def _remember(self, compose_name: bytes) -> None:
+        self._compose_names.pop(compose_name, None)
+        self._compose_names[compose_name] = None
+        if len(self._compose_names) > KEPT_COMPOSE_NAMES:
+            del self._compose_names[next(iter(self._compose_names))]
 
     def forget_answers(self, name: bytes) -> None:
         if found := self.names.get(name):
@@ -237,15 +257,17 @@ class Zone:
     def answer_plain(self, name: bytes, kind: int) -> Answer | None:
         """The addresses of `web.DOMAIN` for the name `web`, or None. On a container's own network, Docker sets
         `ndots:0`, and musl then never adds the search domain. Every resolver first tries `api.shop` without it, and
-        must not get the address of a stranger who has that name on the internet.
+        must not get the address of a stranger who has that name on the internet, also while it has no instance. The
+        answer is empty then, because a resolver takes a failure to its next server.
 
         A service may be named like a top-level domain, such as `app`. Those have no addresses, but an alias or any
         other type of record would hide theirs."""
-        if kind not in (A, AAAA):
-            return None
         found = self.names.get(name[:-1] + self._domain)
-        if found is None or not found.entries or not (len(labels_of(name)) == 1 or found.is_in_project):
+        is_compose_name = name in self._compose_names or (found is not None and found.is_in_project)
+        if not is_compose_name and not (found and found.entries and kind in (A, AAAA) and len(labels_of(name)) == 1):
             return None
+        if found is None or not self.is_complete:  # the name's owner may be in the rest of the copy
+            return Answer(authority=self._no_records)
         if records := found.records(kind):
             return Answer([SAME_NAME + one for one in records])
         return self._follow(found, name, kind, has_ended=True)

@@ -14,6 +14,7 @@ from etcdpy.registry.containers.names import Naming
 from etcdpy.registry.containers.services import Rules, services
 from etcdpy.registry.dns.entries import Encoder
 from etcdpy.registry.dns.noted import NotedZone
+from etcdpy.registry.dns.wire import encode_name
 from etcdpy.registry.formats import Format, read, write
 from tests.etcdpy.registry.dns.judge import DOMAIN, ask, zone_with
 
@@ -148,3 +149,19 @@ def test_the_owner_does_not_depend_on_the_order_of_the_changes(seed):
         for name in ("shop-db", "db.shop", "x"):
             assert readers.hosts(name) == fresh.hosts(name)
             assert {*readers.discovery.instances(name)} == {*fresh.discovery.instances(name)}
+
+
+@pytest.mark.parametrize("kind", ["A", "AAAA", "SRV", "HTTPS"])
+def test_a_compose_service_without_an_instance_is_not_looked_up_on_the_internet(kind):
+    readers = Readers(entries := on(1, "shop-api-1", **compose("shop", "api")))
+    assert bool(ask(readers.zone, "api.shop", kind, forwards=True).answer) == (kind in ("A", "SRV"))
+    readers.put(dict.fromkeys(entries))
+    response = ask(readers.zone, "API.shop", kind, forwards=True)
+    assert (response.rcode(), response.answer) == (dns.rcode.NOERROR, []), "after a failure, resolvers ask the next"
+    assert readers.zone.answer_plain(encode_name("other.shop"), 1) is None
+
+
+def test_half_a_copy_gives_no_name_to_a_weaker_candidate():
+    readers = Readers(on(2, "shop-db-1", "postgres", **IMAGES))
+    readers.zone.is_complete = False
+    assert readers.in_dns("postgres", forwards=True) == set()
