@@ -9,21 +9,19 @@ import asyncio
 import math
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from ipaddress import ip_address, ip_network
 from time import monotonic
 from typing import Any, Final
 
 from etcdpy.agent import docker_advice
+from etcdpy.agent.askers import MOST_CLIENTS, Askers, is_in_network
 from etcdpy.agent.compose_names import ComposeNames
 from etcdpy.agent.containers import docker_url
 from etcdpy.agent.directory import Directory
 from etcdpy.agent.docker_advice import Resolver
 from etcdpy.agent.problems import Problem
-from etcdpy.agent.projects import Projects
 from etcdpy.base.pki.files import FILE_MODE
 from etcdpy.registry.containers.container import Container
 from etcdpy.registry.containers.daemon import FAILURES, Daemon, StaleSocket, connect
-from etcdpy.registry.containers.names import COMPOSE
 from etcdpy.registry.dns.address import PORT, Address
 from etcdpy.registry.dns.server import Server
 from etcdpy.registry.system import address_of_interface
@@ -31,7 +29,6 @@ from etcdpy.registry.system import address_of_interface
 PAUSE_SECONDS: Final = 2.0
 RECHECK_SECONDS: Final = 30.0
 """Docker mounts a container's files for each read. So settings that were right are read again only after this time."""
-MOST_CLIENTS: Final = 1024
 BRIDGE_NAME: Final = "com.docker.network.bridge.name"
 
 
@@ -40,6 +37,7 @@ class DockerDns:
         """`address` is the host's, and `chosen` that of `--dns-listen`. `say` gets each new advice."""
         self.listening = [chosen or Address(address, PORT)]
         """By default, the address of Docker's bridge joins it, which no DHCP server changes."""
+        self.askers = Askers()
         self.compose_names = ComposeNames(directory)
         self._directory, self._address, self._chosen, self._say = directory, address, chosen, say
         self._bridge = ""
@@ -49,8 +47,6 @@ class DockerDns:
         self._clients: set[str] = set()
         """Those that have asked since the last look at Docker's networks, until one of them is a container."""
         self._running: Mapping[str, Container] = {}
-        self._stopped: dict[str, Container] = {}
-        self._projects = Projects()
         self._seen: Resolver | None = None
         self._seen_in: Container | None = None
         self._seen_at = -math.inf
@@ -67,7 +63,7 @@ class DockerDns:
     def show(self, running: Mapping[str, Container]) -> None:
         """The registrar calls it after each change, and once a minute."""
         self._running = running
-        self._projects.update(running.values(), self._stopped.values())
+        self.askers.show(running)
         self._changed.set()
 
     def hidden_from(self, client: str) -> Collection[bytes]:
@@ -75,7 +71,7 @@ class DockerDns:
         if not self._was_asked and client not in self._clients and len(self._clients) < MOST_CLIENTS:
             self._clients.add(client)
             self._changed.set()
-        return self._projects.hidden_from(client)
+        return self.askers.projects.hidden_from(client)
 
     async def run(self, server: Server) -> None:
         """Never ends."""
@@ -84,9 +80,11 @@ class DockerDns:
             with suppress(StaleSocket, *FAILURES):  # the registrar reports them
                 async with connect(docker_url()) as daemon:
                     self._has_docker = True
+                    self.askers.use(daemon)
                     while True:
                         await self._inspect(daemon, server)
                         await self._advise_and_wait()
+            self.askers.use(None)
             await self._advise_and_wait()
 
     async def _advise_and_wait(self) -> None:
@@ -115,12 +113,12 @@ class DockerDns:
 
     async def _inspect(self, daemon: Daemon, server: Server) -> None:
         networks = await daemon.networks()
-        options = next((one.get("Options") or {} for one in networks if one.get("Name") == "bridge"), {})
+        default = next((one for one in networks if one.get("Name") == "bridge"), {})
+        options = default.get("Options") or {}
         if bridge := address_of_interface(options.get(BRIDGE_NAME, "")):
             await self._listen_at(Address(bridge, self.listening[0].port), server)
         self._find_container_among_clients(networks)
-        self._stopped = await daemon.stopped(f"{COMPOSE}project", self._stopped)
-        self._projects.update(self._running.values(), self._stopped.values())
+        await self.askers.refresh(daemon, default)
         await self._read_settings(daemon)
 
     async def _listen_at(self, bridge: Address, server: Server) -> None:
@@ -135,10 +133,8 @@ class DockerDns:
 
     def _find_container_among_clients(self, networks: list[dict[str, Any]]) -> None:
         """By its subnet, because it may have ended already. Where no container can ask, a resolver does it for them."""
-        ranges = [one for network in networks for one in (network.get("IPAM") or {}).get("Config") or ()]
-        subnets = [ip_network(one["Subnet"], strict=False) for one in ranges if one.get("Subnet")]
         clients, self._clients = self._clients, set()
-        inside = (one for one in clients if any(ip_address(one) in subnet for subnet in subnets))
+        inside = (one for one in clients if any(is_in_network(one, network) for network in networks))
         is_forwarded = clients and self._seen and not docker_advice.is_usable(self._advised) and self._seen.has_domain
         if is_forwarded or any(not Address(one, 0).is_own for one in inside):
             self._was_asked = True

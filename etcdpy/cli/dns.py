@@ -85,6 +85,7 @@ class Settings(NamedTuple):
     metrics_listen: Listen | None = None
     forwards_for: Callable[[str], bool] = lambda _: True
     hidden_from: Callable[[str], Collection[bytes]] | None = None
+    identify: Callable[[str], asyncio.Future[None] | None] | None = None
     compose_names: dict[bytes, None] | None = None
 
 
@@ -166,7 +167,7 @@ async def serve_dns(
     encoder = Encoder(domain, ttl, all=settings.all)
     hidden = HiddenRecords(etcd, zone, domain, encoder.encode)
     responder = Responder(zone, forwards=bool(settings.forward), refresh=hidden.refresh)
-    server = Server(responder, forwarder, limit, settings.forwards_for, settings.hidden_from)
+    server = Server(responder, forwarder, limit, settings.forwards_for, settings.hidden_from, settings.identify)
     for address in settings.listen:
         try:
             await server.listen(address)

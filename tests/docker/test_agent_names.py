@@ -210,3 +210,36 @@ def test_with_the_advice_containers_find_what_they_found_before_also_without_the
         eventually(lambda: "DNS" not in machine.notes(), "no note", seconds=60)
         machine.agent.stop()
         all_find(**{"wiki": WIKI, "wiki.corp.test": WIKI})
+
+
+@pytest.mark.long
+def test_no_name_leads_elsewhere_while_containers_and_the_agent_start_and_stop(network, resolver, tmp_path):
+    flags = ("--dns=172.17.0.1", f"--dns={resolver.address}", "--dns-search=services.internal")
+    mount, found = build_resolver("gcc", tmp_path), {}
+    with Machine(network, resolver, tmp_path, "a", *flags) as machine:
+
+        def of_shop(service):
+            labels = [f"--label=com.docker.compose.{one}" for one in ("project=shop", f"service={service}")]
+            return [*labels, "--network=shop", mount]
+
+        machine.agent.start("--init")
+        machine.docker("network", "create", "shop")
+        others = ("redis", "cache", "store", "web")
+        names = [f"--label=SERVICE_{port}_NAME={name}" for port, name in enumerate(others, 80)]
+        machine.run("other", "httpd", "-f", options=["--publish=80-83:80-83", *names])
+        machine.run("api", "httpd", "-f", options=["--publish=90:80", *of_shop("api")])
+        eventually(lambda: all(map(machine.places, (*others, "api.shop"))), "the services", seconds=60)
+        machine.docker("rm", "--force", "api")
+        eventually(lambda: machine.places("api.shop") == set(), "no instance", seconds=60)
+
+        look_up = ("/gcc", "api.shop", *others)
+        machine.docker("create", "--name=store", "--network-alias=cache", *of_shop("redis"), "busybox", "true")
+        found["in its first moment"] = machine.docker("run", "--rm", *of_shop("app"), "busybox", *look_up)
+        machine.docker("run", "--detach", "--name=app", *of_shop("app"), "busybox", "sleep", "999")
+        machine.agent.stop()
+        machine.agent.start().wait_for('"dns": ["172.17.0.1"')
+        eventually(lambda: machine.places("web"), "the copy", seconds=60)
+        found["after a restart of the agent"] = machine.docker("exec", "app", *look_up)
+        machine.docker("kill", "--signal=TERM", "app")  # which it ignores
+        found["while it stops"] = machine.docker("exec", "app", *look_up)
+    assert found == dict.fromkeys(found, f"-\n-\n-\n-\n{machine.address}"), found

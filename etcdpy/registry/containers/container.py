@@ -60,6 +60,8 @@ class Container:
     """Its IPv6 address in each network in which it has both kinds."""
     has_own_dns: bool = False
     """Whether its own settings replace the daemon's in its `resolv.conf`."""
+    aliases: frozenset[str] = frozenset()
+    """Its further names in its networks."""
 
     @property
     def has_unnamed_image(self) -> bool:
@@ -134,6 +136,7 @@ def read_container(inspected: Mapping[str, Any]) -> Container:
     networks = {name: _object(one) for name, one in _object(network.get("Networks")).items()}
     addresses = {name: _address(one) for name, one in networks.items()}
     ipv6 = {name: _first_address(one.get("GlobalIPv6Address")) for name, one in networks.items()}
+    aliases = (one.get("Aliases") for one in networks.values())
     mode = _text(_object(inspected.get("HostConfig")).get("NetworkMode")) or "default"
     variables = map(_text, config["Env"] if isinstance(config.get("Env"), list) else ())
     return Container(
@@ -154,6 +157,7 @@ def read_container(inspected: Mapping[str, Any]) -> Container:
         _text(inspected.get("Image")),
         ipv6={name: one for name, one in ipv6.items() if one and one != addresses[name]},
         has_own_dns=_has_own_dns(inspected),
+        aliases=frozenset(_text(alias) for listed in aliases if isinstance(listed, list) for alias in listed),
     )
 
 

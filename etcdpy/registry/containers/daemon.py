@@ -20,6 +20,7 @@ from urllib.parse import quote
 
 from aiodocker import Docker, DockerError
 from aiodocker.containers import DockerContainer
+from aiodocker.networks import DockerNetwork
 from aiohttp import ClientError, ClientSession, ClientTimeout
 
 from etcdpy.registry.containers.container import Container, Summary, read_container, read_summary
@@ -162,9 +163,15 @@ class Daemon:
             return await self._docker.networks.list()
         return []
 
-    async def stopped(self, label: str, known: Mapping[str, Container]) -> dict[str, Container]:
-        """The containers with this label that don't run, by id. The `known` ones are not inspected again."""
-        filters = json.dumps({"label": [label], "status": ["created", "restarting", "exited", "dead"]})
+    async def attached(self, network: str) -> dict[str, str]:
+        """The ids of a network's containers, by address. Unlike their list, it has each before its program runs."""
+        endpoints = (await DockerNetwork(self._docker, network).show()).get("Containers") or {}
+        places = ((one.get(kind), id) for id, one in endpoints.items() for kind in ("IPv4Address", "IPv6Address"))
+        return {place.partition("/")[0]: id for place, id in places if place}
+
+    async def labelled(self, label: str, known: Mapping[str, Container]) -> dict[str, Container]:
+        """The containers with this label, in any state, by id. The `known` ones are not inspected again."""
+        filters = json.dumps({"label": [label]})
         found = {}
         for one in map(_acyclic, await self._docker.containers.list(all=True, filters=filters)):
             with contextlib.suppress(DockerError):  # it was removed meanwhile

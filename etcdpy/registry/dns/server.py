@@ -25,6 +25,12 @@ IDLE_SECONDS: Final = 30.0
 CONNECTIONS: Final = 1_000
 """With more TCP connections, the server closes the one that was idle for the longest time."""
 
+WAITING: Final = 1_000
+"""The largest number of queries that wait until their clients are known. Clients repeat the others."""
+
+ANSWERS: Final = slice(6, 8)
+"""The place of their number in a response."""
+
 ANCILLARY_BYTES: Final = 64
 IP_PKTINFO: Final = 8
 """The module `socket` has only the name of the option for IPv6."""
@@ -40,9 +46,10 @@ class Server:
         limit: ClientLimit | None,
         forwards_for: Callable[[str], bool] = lambda _: True,
         hidden_from: Callable[[str], Collection[bytes]] | None = None,
+        identify: Callable[[str], asyncio.Future[None] | None] | None = None,
     ) -> None:
         """`forwards_for` gets a client's address. The others get only the names of the domain. `hidden_from` gives the
-        names that the zone doesn't have for a client."""
+        names that the zone doesn't have for a client. They are certain after the future from `identify`, if any."""
         self.queries = 0
         """The number of packets that have arrived. The next two count some of them."""
         self.forwarded = 0
@@ -50,6 +57,8 @@ class Server:
         self._respond = responder.respond
         self._respond_without = responder.respond_without
         self._hidden_from = hidden_from
+        self._identify = identify
+        self._waiting = 0
         self._resume = responder.resume
         self._forwarder = forwarder
         self._forwards_for = forwards_for
@@ -129,11 +138,27 @@ class Server:
         hidden = self._hidden_from(host) if self._hidden_from else None
         response = self._respond_without(hidden, packet, limit) if hidden else self._respond(packet, limit)
         if isinstance(response, bytes):
-            send(response, client)
+            if self._identify and (hidden or response[ANSWERS] != b"\0\0") and (known := self._identify(host)):
+                self._answer_after(known, packet, host, limit, lambda response: send(response, client))
+            else:
+                send(response, client)
         elif isinstance(response, Outside) and response.alias is None and not self._forwards_for(host):
             send(response.query.respond(NOTHING, REFUSED, 0, limit), client)
         elif response is not None:
             self._complete(response, limit, lambda response: send(response, client))
+
+    def _answer_after(
+        self, known: asyncio.Future[None], packet: bytes, host: str, limit: int, send: Callable[[bytes], None]
+    ) -> None:
+        def answer(_: object) -> None:
+            self._waiting -= 1
+            hidden = self._hidden_from(host) if self._hidden_from else ()
+            if not known.cancelled() and (response := self._respond_without(hidden, packet, limit)):
+                self._complete(response, limit, send)
+
+        if self._waiting < WAITING:
+            self._waiting += 1
+            known.add_done_callback(answer)
 
     def _complete(self, response: bytes | Outside | Later, limit: int, send: Callable[[bytes], None]) -> None:
         if isinstance(response, bytes):

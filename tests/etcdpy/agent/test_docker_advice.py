@@ -7,7 +7,7 @@ import pytest
 
 from etcdpy.agent.docker_advice import Resolver, advice, problem, resolver_of_host
 from etcdpy.agent.projects import Projects
-from etcdpy.registry.containers.container import Container
+from etcdpy.registry.containers.container import Container, Port
 from etcdpy.registry.dns import upstreams
 from etcdpy.registry.dns.address import Address
 from etcdpy.registry.dns.wire import encode_name
@@ -69,3 +69,12 @@ def test_only_a_projects_own_containers_miss_the_clusters_answer_for_its_service
     projects.update([])
     projects.update([app])
     assert hidden("1") == {"queue"}
+
+
+def test_a_project_finds_a_container_name_in_the_cluster_only_while_its_own_container_is_registered():
+    app = Container("1", "shop-app-1", "image", addresses={"net": "1"}, labels=compose("shop", "app"))
+    db = Container("2", "postgres", "image", ports=(Port(80, "tcp", (("", 80),)),), labels=compose("shop", "db"))
+    projects = Projects()
+    for running in ([app, db], [app]):
+        projects.update(running)
+        assert (encode_name("postgres") in projects.hidden_from("1")) == (db not in running)

@@ -1,0 +1,127 @@
+"""Finds out which container has sent a DNS query, so that `projects.py` can decide what it may find.
+
+The registrar knows a container only from a moment after its start, and until its stop signal. But the first thing that
+an application does is to look up its database. So an answer for an unknown address waits until Docker has said who has
+that address. If Docker doesn't, the answer goes out anyway, because a hanging daemon must not end DNS."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
+from ipaddress import ip_address, ip_network
+from time import monotonic
+from typing import Any, Final
+
+from etcdpy.agent.projects import Projects
+from etcdpy.registry.containers.container import Container
+from etcdpy.registry.containers.daemon import FAILURES, Daemon
+from etcdpy.registry.containers.names import COMPOSE, compose_service
+from etcdpy.registry.dns.address import Address
+
+WAIT_SECONDS: Final = 3.0
+"""After 4 s, Docker's own resolver asks the next server."""
+REST_SECONDS: Final = 10.0
+"""For this long after a wait in vain, no answer waits."""
+MOST_CLIENTS: Final = 1024
+
+
+def is_in_network(address: str, network: Mapping[str, Any]) -> bool:
+    subnets = (one.get("Subnet") for one in (network.get("IPAM") or {}).get("Config") or ())
+    return any(ip_address(address) in ip_network(subnet, strict=False) for subnet in subnets if subnet)
+
+
+class Askers:
+    def __init__(self) -> None:
+        self.projects = Projects()
+        self._daemon: Daemon | None = None
+        self._has_tried_docker = asyncio.Event()
+        self._one_request = asyncio.Lock()
+        self._running: dict[str, Container] = {}
+        """By address, as the registrar knows them."""
+        self._unlisted: dict[str, Container] = {}
+        """By address, those that have asked while they were starting or stopping."""
+        self._of_projects: dict[str, Container] = {}
+        """By id, in any state. With a container, it has all that Compose had created before."""
+        self._bridge: Mapping[str, Any] = {}
+        self._strangers: set[str] = set()
+        self._looks: dict[str, asyncio.Task[None]] = {}
+        self._rests_until = -math.inf
+
+    def use(self, daemon: Daemon | None) -> None:
+        """None while Docker is away."""
+        self._daemon = daemon
+        self._has_tried_docker.set()
+
+    def show(self, running: Mapping[str, Container]) -> None:
+        self._running = {at: one for one in running.values() for at in (*one.addresses.values(), *one.ipv6.values())}
+        self._strangers -= self._running.keys()
+        self._update()
+
+    def identify(self, client: str) -> asyncio.Future[None] | None:
+        """None if `projects` is as right for this client as it can be. Otherwise, it is when the result is done."""
+        if self._is_known(client) or monotonic() < self._rests_until:
+            return None
+        if client not in self._looks and len(self._looks) < MOST_CLIENTS:
+            self._looks[client] = asyncio.create_task(self._look(client))
+        return self._looks.get(client)
+
+    async def refresh(self, daemon: Daemon, bridge: Mapping[str, Any]) -> None:
+        """Call it after changes, so that few answers have to wait. `bridge` is Docker's default network."""
+        self._bridge = bridge
+        async with self._one_request:
+            await self._read_projects(daemon)
+
+    def _is_known(self, client: str) -> bool:
+        """Nothing waits on the default bridge. Docker has no names there, and musl would take the answer of another
+        server meanwhile."""
+        if container := self._running.get(client):
+            is_known = container.id in self._of_projects or compose_service(container) is None
+        else:
+            is_known = client in self._strangers
+        return is_known or is_in_network(client, self._bridge)
+
+    async def _look(self, client: str) -> None:
+        try:
+            if Address(client, 0).is_own:
+                self._note_stranger(client)
+                return
+            async with asyncio.timeout(WAIT_SECONDS), self._one_request:
+                await self._has_tried_docker.wait()
+                if self._daemon and not self._is_known(client):
+                    with suppress(RuntimeError, *FAILURES):  # the first is for a connection that was closed meanwhile
+                        await self._ask_docker(self._daemon, client)
+        except TimeoutError:
+            self._rests_until = monotonic() + REST_SECONDS
+        finally:
+            del self._looks[client]
+
+    async def _ask_docker(self, daemon: Daemon, client: str) -> None:
+        networks = [one["Id"] for one in await daemon.networks() if is_in_network(client, one)]
+        ids = [id for network in networks if (id := (await daemon.attached(network)).get(client))]
+        self._unlisted.pop(client, None)
+        if ids or client in self._running:
+            await self._read_projects(daemon)
+        else:
+            self._note_stranger(client)
+        if ids and (container := self._of_projects.get(ids[0])):
+            self._unlisted[client] = replace(container, status="", addresses={"": client}, ipv6={})
+        self._update()
+
+    def _note_stranger(self, client: str) -> None:
+        if len(self._strangers) >= MOST_CLIENTS:
+            self._strangers.clear()
+        self._strangers.add(client)
+
+    async def _read_projects(self, daemon: Daemon) -> None:
+        known = self._of_projects | {one.id: one for one in self._running.values()}
+        self._of_projects = await daemon.labelled(f"{COMPOSE}project", known)
+        self._update()
+
+    def _update(self) -> None:
+        self._unlisted = {
+            at: one for at, one in self._unlisted.items() if at not in self._running and one.id in self._of_projects
+        }
+        self.projects.update([*self._unlisted.values(), *self._running.values()], self._of_projects.values())
