@@ -140,3 +140,19 @@ def test_a_host_is_neither_ready_nor_healthy_before_its_own_member_works(hosts, 
         assert await asyncio.to_thread(health_socket.main) == health_socket.HEALTHY
 
     hosts.run(scenario())
+
+
+@pytest.mark.long
+def test_a_majority_is_back_after_a_move_although_its_rosters_are_damaged(hosts):
+    async def scenario():
+        *majority, gone = await hosts.members(3)
+        await asyncio.gather(*(host.stop() for host in (*majority, gone)))
+        for host in majority:
+            host.address = new_address()
+            host.directory.roster.write_bytes(host.directory.roster.read_bytes()[:50])
+        await majority[1].launch(address=majority[1].address, join=majority[0].address)
+        await majority[0].launch(address=majority[0].address)
+        await all_ready(*majority)
+        await all_ready(await gone.launch(join=majority[0].address))  # with the former addresses in its roster
+
+    hosts.run(scenario())
