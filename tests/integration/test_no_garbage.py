@@ -12,6 +12,7 @@ import ssl
 import sys
 import threading
 from concurrent.futures import Future
+from contextlib import nullcontext
 from functools import partial
 from operator import methodcaller
 from unittest.mock import Mock
@@ -125,7 +126,8 @@ def members(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch, no_collector():
         patch.setattr("etcdpy.server.member.server.REQUEST_GRACE_SECONDS", 2.5)
         members = Members(tmp_path_factory.mktemp("members"))
-        patch.setattr("etcdpy.server.member.server.GarbageCollection", lambda *_: Mock(check=bool))
+        idle = Mock(check=bool, excluding_large_store=nullcontext)
+        patch.setattr("etcdpy.server.member.server.GarbageCollection", lambda *_: idle)
         # On a busy machine, some probe would always be under way. The web UI asks the peers in the same way.
         patch.setattr("etcdpy.server.monitoring.probing.PeerProbes.watch", lambda *_: asyncio.sleep(0))
         patch.setattr("etcdpy.server.member.ports.App", members.app)

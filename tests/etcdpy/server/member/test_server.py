@@ -10,7 +10,7 @@ import signal
 import sys
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
@@ -134,7 +134,7 @@ def test_the_flags_reach_the_replica_and_its_files(tmp_path: Path, monkeypatch: 
 def test_a_member_watches_itself_until_it_stops(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("etcdpy.server.member.server.GarbageCollection", garbage := Mock())
+    monkeypatch.setattr("etcdpy.server.member.server.GarbageCollection", garbage := MagicMock())
 
     async def scenario(cluster: in_process.Cluster) -> None:
         (member,) = cluster.members
