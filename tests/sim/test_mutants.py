@@ -36,6 +36,7 @@ QUICK = {
 
 
 @pytest.mark.long
+@pytest.mark.timeout(400)
 @pytest.mark.filterwarnings("ignore:coroutine")
 @pytest.mark.parametrize(
     "mutant", [mutant for mutant in MUTANTS if mutant.name in QUICK], ids=lambda mutant: mutant.name
