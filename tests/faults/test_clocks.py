@@ -66,6 +66,7 @@ def leaders_die(cluster: Cluster, every: float) -> Iterator[list[Member]]:
             killed.append(leader)
             stop.wait(0.5)
             leader.start()
+            leader.wait_until_healthy()  # otherwise, slow starts leave the cluster without a quorum for good
 
     thread = threading.Thread(target=kill_and_start)
     thread.start()
