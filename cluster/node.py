@@ -39,7 +39,7 @@ from cluster.proposals import MAX_COMMAND_BYTES, Proposals
 from cluster.reads import ReadDone, Reading, Reads
 from cluster.ready import ApplierPort, StoragePort, TransportPort, process_ready
 from raft.errors import InvalidMessage, ProposalDropped
-from raft.messages import NONE, ConfChange, ConfChangeType, EntryType, Message, MessageType, Ready, Role
+from raft.messages import COMMIT_ONLY, NONE, ConfChange, ConfChangeType, EntryType, Message, MessageType, Ready, Role
 from raft.rawnode import RawNode
 
 log = get_logger(__name__)
@@ -708,6 +708,8 @@ class ClusterNode:
             )
             return
         self._heard_at[sender] = self._last_tick
+        if message.context == COMMIT_ONLY and not self._proposals:
+            self._announces = True  # the leader has waited for entries already, so one Ready applies and saves
         if message.commit > self.peer_commits.get(sender, 0):
             self.peer_commits[sender] = message.commit
         if message.stamp_ns and sender == raw.lead and message.term == raw.term:

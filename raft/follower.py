@@ -9,7 +9,7 @@ from typing import Final
 
 from raft import candidate
 from raft.errors import InvalidMessage
-from raft.messages import NONE, Message, MessageType, ReadState, Snapshot
+from raft.messages import COMMIT_ONLY, NONE, Message, MessageType, ReadState, Snapshot
 from raft.raft import Raft
 
 APP_RESP: Final = MessageType.APP_RESP
@@ -41,7 +41,8 @@ def handle_append(raft: Raft, message: Message) -> None:
         return
     last_new = prev_index + len(message.entries)
     log.commit_to(min(message.commit, last_new))
-    _acknowledge(raft, message.sender, last_new)
+    if message.entries or message.context != COMMIT_ONLY:
+        _acknowledge(raft, message.sender, last_new)
 
 
 def _acknowledge(raft: Raft, leader: int, index: int) -> None:

@@ -14,7 +14,7 @@ from typing import Final
 
 from raft import confchange
 from raft.errors import Compacted, ConfChangeRefused, InvalidMessage, ProposalDropped
-from raft.messages import NONE, Entry, EntryType, Message, MessageType, Role
+from raft.messages import COMMIT_ONLY, NONE, Entry, EntryType, Message, MessageType, Role
 from raft.progress import Progress, ProgressState
 from raft.raft import Raft
 from raft.read_only import ReadRequest, unpack_number
@@ -338,9 +338,17 @@ def _send_append(raft: Raft, progress: Progress, shared: _Shared) -> None:
     except Compacted:  # the storage has just found that it can't read them
         _send_snapshot(raft, progress)
         return
-    message = Message(APP, progress.id, raft.id, raft.term, prev_term, prev_index, entries, log.commit)
+    context = b"" if entries or _needs_answer(raft, progress) else COMMIT_ONLY
+    message = Message(APP, progress.id, raft.id, raft.term, prev_term, prev_index, entries, log.commit, context=context)
     _send_commit(raft, message)
     progress.sent_append(prev_index + len(entries), size, log.commit)
+
+
+def _needs_answer(raft: Raft, progress: Progress) -> bool:
+    """Whether a message without entries asks something: which entries the follower has, or whether it knows that a
+    membership change is committed."""
+    is_up_to_date = progress.state == REPLICATE and progress.match == raft.log.last_index
+    return not is_up_to_date or progress.commit < raft.pending_conf_index
 
 
 def _next_entries(raft: Raft, progress: Progress, shared: _Shared) -> tuple[tuple[Entry, ...], int]:

@@ -84,6 +84,11 @@ class MessageType(IntEnum):
     CALL_RESP = 16
 
 
+COMMIT_ONLY: Final = b"commit"
+"""The context of an APP that only tells a new commit index to a follower that has acknowledged all entries. It needs no
+answer: if it gets lost, the next heartbeat has the index. Followers of releases before 0.7 answer anyway."""
+
+
 class Message(NamedTuple):
     """A message between two members; `sender` and `to` are their ids.
 

@@ -901,6 +901,34 @@ def test_a_read_on_any_follower_after_a_write_waits_for_no_timer(size: int) -> N
     in_simulated_time(scenario())
 
 
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_a_commit_index_alone_costs_a_follower_one_ready_and_no_answer(is_lost: bool) -> None:
+    async def scenario() -> None:
+        async with Cluster(3, tick=1.0) as cluster:
+            cluster.nodes[1].campaign()
+            leader = await cluster.elect()
+            await until(partial(len, propose(leader, "first")), "a response")
+            await asyncio.sleep(10 * ANNOUNCE_SECONDS)  # simulated time
+            answers, readys = [], []
+
+            def observe(message: Message) -> bool:
+                if message.sender == 2:
+                    answers.append(message.type)
+                return is_lost and message.type == MessageType.APP and not message.entries
+
+            cluster.network.is_lost = observe
+            cluster.nodes[2].on_each_ready(lambda: readys.append(None))
+            propose(leader, "second")
+            await asyncio.sleep(10 * ANNOUNCE_SECONDS)
+            assert answers == [MessageType.APP_RESP]
+            assert len(readys) == (1 if is_lost else 2)
+            if is_lost:
+                await asyncio.sleep(1.0)  # the next heartbeat
+            assert cluster.ledgers[2].commands == ["first", "second"]
+
+    in_simulated_time(scenario())
+
+
 def test_a_read_that_waited_for_its_entry_does_not_wait_for_the_save_of_later_ones() -> None:
     async def scenario() -> None:
         async with Cluster(3, tick=1.0) as cluster:
