@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from . import go_client, grpc, h2load, large, noisy, stalls
-from .scale import PACE, WATCHERS, Scale
+from .scale import PACE, PAUSE_MS, WATCHERS, Scale
 from .workloads import Figures
 
 
@@ -148,6 +148,9 @@ def _go_client_rows() -> Iterator[Row]:
     for name, kind in go_client.KINDS.items():
         callers = f"{kind.callers} callers" if kind.callers > 1 else "one caller"
         yield Row(f"Go client: {kind.title}, {callers}", f"go.{name}.rate", "/s", at_least(goals.get(name, 2)))
+    work = f"Go client: Put, one caller with {PAUSE_MS} ms between puts"
+    yield Row(f"{work}, p50", "go.pausing.p50.ms", "ms", at_most(1))
+    yield Row(f"{work}, CPU time of all members", "go.pausing.members.µs", "µs", at_most(1))
     yield Row("Go client: KeepAliveOnce, against Put", "go.keep_alive.held.part", "", at_least(1, against_etcd=False))
     work = "Go client: CPU time of the leader's event loop for a new connection"
     yield Row(work, "go.connect.loop.µs", "µs", at_most(1_200, against_etcd=False))

@@ -9,6 +9,8 @@ KEYS = 1_000
 """The number of different keys in the load."""
 
 WATCHERS = 1_000
+PAUSE_MS = 10
+"""Between the puts of the caller who pauses."""
 PACE = 5_000
 V3_PACE = 2_000
 """Writes per second while snapshots are created. etcd's gateway to the v3 API can't do more."""

@@ -39,6 +39,7 @@ var (
 	callers     = flag.Int("callers", 1, "the calls in flight, on all connections together")
 	duration    = flag.Duration("duration", 0, "how long to run")
 	calls       = flag.Int("calls", 0, "how many calls to make at least")
+	pause       = flag.Duration("pause", 0, "how long a caller waits after each call")
 	keys        = flag.Int("keys", 1000, "the number of keys")
 	valueBytes  = flag.Int("value-bytes", 100, "the size of a value")
 	caFile      = flag.String("ca", "", "the authority of the members' certificates; switches TLS on")
@@ -117,6 +118,7 @@ func measure(prepared []call) map[string]float64 {
 			prepared[caller](ctx, number)
 			cancel()
 			ofCallers[caller] = append(ofCallers[caller], time.Since(since))
+			time.Sleep(*pause)
 		}
 	})
 	seconds, latencies := time.Since(begun).Seconds(), slices.Concat(ofCallers...)
