@@ -101,6 +101,15 @@ def can_fetch(host: Daemon, client: str, server: str) -> bool:
     return succeeds(host, "exec", client, "sh", "-c", f"wget -qO- http://{server}/ | grep -qx {server}")
 
 
+def lacks_only_the_mac_address(host: Daemon, client: str, other_host: Daemon, server: str) -> bool:
+    """Whether the server works and its name resolves, which is the cluster's part, but ARP gets no answer. The hosts
+    tell each other the MAC addresses without the cluster."""
+    address = other_host.docker("inspect", "--format={{.NetworkSettings.Networks.shop.IPAddress}}", server).strip()
+    seen = host.docker("exec", client, "sh", "-c", f"ping -c1 -W1 {server}; cat /proc/net/arp")
+    is_incomplete = any(line.split()[:3] == [address, "0x1", "0x0"] for line in seen.splitlines())
+    return can_fetch(other_host, server, server) and f"{server} ({address})" in seen and is_incomplete
+
+
 def test_containers_on_different_hosts_reach_each_other_by_name(hosts: tuple[Daemon, Daemon]) -> None:
     alpha, beta = hosts
     serve(alpha, "left")
@@ -174,6 +183,8 @@ def test_containers_go_on_without_the_cluster(hosts: tuple[Daemon, Daemon], clus
     try:
         eventually(lambda: can_fetch(beta, "far", "near"), "page of `near` after the return of the cluster")
     except TimeoutError:
+        if not lacks_only_the_mac_address(beta, "far", alpha, "near"):
+            raise
         pytest.xfail("Docker sometimes doesn't ask other hosts for an address that it lacks (libnetwork issue 1671)")
 
 
