@@ -34,7 +34,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export RUFF_CACHE_DIR := .venv/cache/ruff
 export MYPY_CACHE_DIR := .venv/cache/mypy
 
-.PHONY: help run registry kube test test-unit test-programs test-etcd test-platform test-oldest test-newest test-all programs test-compiled test-faults test-docker test-debian install compiled guided wheel sim sim-mutants check fix docs reference clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-calls bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz soak
+.PHONY: help run registry kube test test-unit test-programs test-etcd test-platform test-oldest test-newest test-all programs test-compiled test-faults test-docker test-debian install compiled guided wheel image sim sim-mutants check fix docs reference clean lock conformance conformance-v3 etcd-v3 conformance-record bench bench-quick bench-calls bench-clients bench-dns bench-registry jepsen jepsen-quick chaos restless powercuts fuzz soak
 
 help:
 	@echo 'make run                 start a cluster of three members (HTTPS ports 2379, 22379, 32379)'
@@ -51,6 +51,7 @@ help:
 	@echo 'make compiled            compile the performance-critical modules into build/'
 	@echo 'make guided              the same with profile-guided optimisation, which takes three times the CPU time'
 	@echo 'make wheel               pack the guided modules into a wheel in dist/, for machines without a compiler'
+	@echo 'make image               build the Docker image, and save it as dist/etcdpy.tar for other hosts'
 	@echo 'make lock                update requirements*.txt to the newest versions'
 	@echo
 	@echo 'More tests:'
@@ -79,7 +80,7 @@ help:
 	@echo 'make soak                check that memory, descriptors, threads and files level off; MINUTES=30 PLAIN=1 (as root)'
 	@echo 'make fuzz                send random bytes to every parser; SECONDS=60'
 	@echo 'make powercuts           simulate power cuts while clients write (as root); SINGLE=300 CLUSTER=100'
-	@echo 'make bench               compare the performance with etcd, using the guided modules'
+	@echo 'make bench               compare the performance with etcd, using the compiled modules'
 	@echo 'make bench-quick         the same in less than two minutes, with less precise results'
 	@echo 'make bench-calls         count the Python calls for each kind of request, and fail if there are more than recorded'
 	@echo 'make bench-clients       compare the Python clients with python-etcd, python-etcd3 and aetcd'
@@ -184,6 +185,11 @@ guided: .venv/ready-build
 wheel: .venv/ready-build
 	@$(BIN)/python -m tools.wheel
 
+image:
+	docker build --tag etcdpy .
+	mkdir -p dist
+	docker save --output dist/etcdpy.tar etcdpy
+
 check: .venv/ready-dev
 	$(BIN)/ruff format --check
 	$(BIN)/ruff check
@@ -244,7 +250,7 @@ build/etcd-tests-%/ready: tests/etcd/build-suites $(wildcard tests/etcd/*/*.go)
 
 build/conda/bin/coredns:
 	micromamba create --quiet --yes --prefix $(CURDIR)/build/conda --override-channels --channel conda-forge \
-		kubernetes-server=1.34 kubernetes-client=1.34 prometheus traefik coredns docker-compose
+		kubernetes-server=1.34 kubernetes-client=1.34 prometheus traefik coredns docker-compose actionlint
 
 conformance-record: .venv/ready-dev
 	$(BIN)/python -m tests.conformance.record
@@ -267,13 +273,13 @@ jepsen-quick: .venv/ready-dev
 restless: .venv/ready-dev
 	$(BIN)/python -m tests.docker.restless --changes $(CHANGES)
 
-soak: .venv/ready-dev $(if $(PLAIN),,compiled)
+soak: .venv/ready-charts $(if $(PLAIN),,compiled)
 	@$(BIN)/python -m tests.soak --minutes $(MINUTES) $(if $(PLAIN),--plain)
 
 powercuts: .venv/ready-dev
 	$(BIN)/python -m tests.faults.powercut --single $(SINGLE) --cluster $(CLUSTER)
 
-bench: .venv/ready-dev guided programs
+bench: .venv/ready-charts compiled programs
 	$(BIN)/python -m bench
 	$(BIN)/python -m bench.calls
 
@@ -332,6 +338,11 @@ pki/issued: pki/ca.pem
 	$(BIN)/python -m compileall -q -j 0 .venv/lib
 	@touch $@
 
+# For the charts of the benchmark and the soak test. The tests do without: no release of numpy has wheels for all Pythons.
+.venv/ready-charts: .venv/ready-dev bench/requirements.txt
+	$(BIN)/python -m tools.packages bench/requirements.txt
+	@touch $@
+
 PIP_COMPILE := .venv/lock/bin/pip-compile --quiet --upgrade --generate-hashes --allow-unsafe --strip-extras \
 	--no-header --no-emit-index-url --no-emit-trusted-host --no-emit-find-links --no-emit-options \
 	--annotation-style line
@@ -349,3 +360,4 @@ lock: .venv/ready
 	$(PIP_COMPILE) --extra checkout --extra run --extra dev --constraint requirements.txt --constraint requirements-run.txt \
 		--output-file requirements-dev.txt $(LOCKED)
 	$(PIP_COMPILE) --constraint requirements-dev.txt --output-file requirements-docs.txt requirements-docs.in
+	$(PIP_COMPILE) --constraint requirements-dev.txt --output-file bench/requirements.txt bench/requirements.in
