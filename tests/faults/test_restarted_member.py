@@ -8,8 +8,9 @@ import sys
 import pytest
 
 from tests.support.cluster import Cluster, clean_environment, eventually
+from tests.support.grpc_client import GrpcClient, GrpcError
 from tests.support.programs import program
-from tests.support.v3 import ADMINISTRATOR, Refused, call
+from tests.support.v3 import ADMINISTRATOR, call
 
 FLAGS = ["--bcrypt-cost=4"]
 PATIENT = "--election-timeout=50000"
@@ -61,8 +62,8 @@ def test_a_member_that_missed_auth_enable_and_has_no_majority_serves_no_read_but
         other.kill()
         behind.start()
         eventually(lambda: behind.ask("/version"), "open port")
-        with pytest.raises(Refused, match="timed out"):
-            call(behind, "kv/range", {"key": "a", "serializable": True})
+        with GrpcClient(behind.endpoint) as client, pytest.raises(GrpcError, match=r"(?i)deadline exceeded"):
+            client.call("Range", {"key": b"a", "serializable": True}, timeout=3)
         behind.kill()
         behind.command.append(PATIENT)
         behind.start()

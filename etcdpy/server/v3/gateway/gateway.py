@@ -114,7 +114,7 @@ class Gateway:
                 request.work.make_endless()
                 rest = OpenBody(method, request.next_piece, self._limits, call.work)
                 requests = await rest.next_requests()
-                return await self._stream(method, requests, call, rest)
+                return await self._stream(method, requests, call, seconds, rest)
             body = await request.read(self._limits.body_bytes)
             requests = await self._requests_in(method, body, call.work)
         except BodyTooLarge:
@@ -124,7 +124,7 @@ class Gateway:
         if _may_last(method):
             request.work.make_endless()
         if method.streams_responses:
-            return await self._stream(method, requests, call)
+            return await self._stream(method, requests, call, seconds)
         result = await self._unary(method, requests[0], call, seconds)
         if isinstance(result, RequestError):
             return responses.error(result.kind)
@@ -154,11 +154,14 @@ class Gateway:
         return codec_of(method.response).slices(result)
 
     async def _stream(
-        self, method: Method, requests: list[Fields], call: Call, rest: OpenBody | None = None
+        self, method: Method, requests: list[Fields], call: Call, seconds: float | None, rest: OpenBody | None = None
     ) -> Response | Stream:
         """The first response decides the HTTP status."""
         outbox = Outbox(codec_of(method.response), call.work)
         session = self._dispatch.open(method, call, outbox)
+        if seconds is not None:
+            too_late = RequestError(DEADLINE_EXCEEDED)
+            call.work.cancel_at_end(asyncio.get_running_loop().call_later(seconds, outbox.finish, too_late))
         for request in requests:
             session.receive(request)
         if rest is None:

@@ -1,33 +1,66 @@
 """Decides whether a call may begin (etcd 3.5, v3rpc/interceptor.go).
 
-The order is: the cluster's version, the rule for learners, `hasleader`, the method's `freshness`, and the user. So a
-member that is behind doesn't decide by users and roles that have changed since.
+The order is: the first leader, the cluster's version, the rule for learners, `hasleader`, the method's `freshness`, and
+the user. So a member that is behind doesn't decide by users and roles that have changed since.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
-from etcdpy.base.protocol.freshness import LINEARIZABLE, OPTIONAL, SERIALIZABLE
-from etcdpy.base.protocol.methods import Method, Who
+from etcdpy.base.protocol.freshness import LINEARIZABLE, OPTIONAL, SERIALIZABLE, Progress
+from etcdpy.base.protocol.methods import LEASE_KEEP_ALIVE, Method, Who
 from etcdpy.server.v3.errors import LEARNER_REFUSES, NO_LEADER, UNAVAILABLE, ErrorKind, RequestError
 from etcdpy.server.v3.rpc.access import Access
 from etcdpy.server.v3.rpc.call import Call
+from etcdpy.server.v3.rpc.first_leader import FirstLeader, Wait
 from etcdpy.server.v3.service import Service
 
 STOPPED: Final = ErrorKind(UNAVAILABLE, "etcdserver: server stopped")
 
+OWN_CLIENT: Final = "etcdpy/"
+"""The user agent of our own client. After "no leader", it sends even a write to the next member. If the write waited
+here instead, the client could only report an unknown outcome."""
+
 
 class Admission:
-    """After `is_stopped` is set, nothing begins that may last."""
+    """After `stop`, nothing begins that may last."""
 
     def __init__(self, service: Service, access: Access) -> None:
         self._service = service
         self._access = access
         self.is_stopped = False
+        self.first_leader = FirstLeader(service.cluster.node)
+
+    def stop(self) -> None:
+        self.is_stopped = True
+        self.first_leader.release_all(STOPPED)
 
     def has_leader(self) -> bool:
         return self._service.cluster.node.status.lead != 0
+
+    def has_lost_leader(self) -> bool:
+        return self.first_leader.has_come() and not self.has_leader()
+
+    def wait_for_first_leader(self, method: Method, call: Call, request: Any) -> Wait | None:
+        """Begins the wait of a call that would fail only because the member has had no leader yet. Otherwise None."""
+        if self.first_leader.has_come() or call.work.share.agent.startswith(OWN_CLIENT):
+            return None
+        if self._service.is_learner and not method.on_learners:
+            return None
+        if method.changes and self._service.cluster.node.disk.lacks_space:
+            return None
+        if not call.requires_leader and not self._needs_quorum(method, request):
+            return None
+        wait = self.first_leader.begin_wait(call.work, request)
+        if self.is_stopped:
+            self.first_leader.release(wait, STOPPED)
+        return wait
+
+    def _needs_quorum(self, method: Method, request: Any) -> bool:
+        if method.freshness.needed > Progress.STORED or method is LEASE_KEEP_ALIVE:
+            return True
+        return bool(request.get("linearizable")) or (method.needs_version and not self._service.is_capable)
 
     def refusal(self, call: Call, on_learners: bool) -> RequestError | None:
         """The steps that need no waiting. Requests for keys take the others in `kv.py`."""

@@ -24,6 +24,7 @@ from etcdpy.server.v3.rpc.admission import STOPPED, Admission
 from etcdpy.server.v3.rpc.audit import Audit
 from etcdpy.server.v3.rpc.call import Call, Session, Sink
 from etcdpy.server.v3.rpc.counters import CANCELED, OK, SLOW_SECONDS, Counters, MethodCounters
+from etcdpy.server.v3.rpc.first_leader import Wait
 from etcdpy.server.v3.rpc.kv import Done, KeyRequest, Keys, is_read
 from etcdpy.server.v3.rpc.kv_requests import KEY_METHODS, command_of
 from etcdpy.server.v3.rpc.streams import INTERNAL_ERROR, Opener, Streams
@@ -51,11 +52,12 @@ class Dispatch:
         self.node = service.cluster.node
         self._access = access
         self._admission = Admission(service, access)
+        self._has_had_leader = False
         self._keys = keys
         self._handlers = handlers
         self._openers = openers
         self._audit = audit
-        self._streams = Streams(self._admission.has_leader, election_seconds)
+        self._streams = Streams(self._admission.has_lost_leader, election_seconds)
         self._tasks: dict[asyncio.Task[Any], Work] = {}
         self._waiting: dict[asyncio.Task[Any], _UnaryCall] = {}  # those that wait as a lock does
         self.counters = Counters()
@@ -66,8 +68,9 @@ class Dispatch:
     def kv(self, method: Method, command: Operation, serializable: bool, call: Call, done: Done) -> None:
         """Executes a request for keys. Calls `done` once, now or later, with the store's result or a RequestError."""
         request = _KeyCall(self._keys, command, serializable, call, done, self.counters, method)
-        if not self._service.is_capable or (self._audit is not None and not request.reads):
-            self._start(self._kv_in_task(method, command, serializable, call, request.end), call)
+        wait = None if self._has_had_leader else self._wait_for_first_leader(method, call, command)
+        if wait is not None or not self._service.is_capable or (self._audit is not None and not request.reads):
+            self._start(self._kv_in_task(method, command, serializable, call, request.end, wait), call)
             return
         refusal = self._admission.refusal(call, serializable and method is methods.RANGE)
         if refusal is None:
@@ -89,11 +92,13 @@ class Dispatch:
                 self.kv(method, command, serializable, call, done)
             return
         unary = _UnaryCall(method, request, call, done, self.counters, self._admission)
-        task = unary.task = self._start(self._unary_in_task(method, request, call, unary), call)
+        if method.waits:
+            call.work.make_endless()
+        wait = None if self._has_had_leader else self._wait_for_first_leader(method, call, request)
+        task = unary.task = self._start(self._unary_in_task(method, request, call, unary, wait), call)
         if method.waits:
             self._waiting[task] = unary
             task.add_done_callback(self._waiting.pop)
-            call.work.make_endless()
         task.add_done_callback(unary.finish)
         call.work.cancel_at_end(unary)
 
@@ -107,7 +112,8 @@ class Dispatch:
             stream.begin(admitted, self._openers[method])
         else:
             call.work.share.charge(TASK_SECONDS)
-            stream.begin_later(partial(self._admission.admit, method, call), self._openers[method])
+            wait = self._wait_for_first_leader(method, call, {})
+            stream.begin_later(partial(self._admission.admit, method, call), self._openers[method], wait)
         return stream
 
     def refused(self, method: Method, code: int) -> None:
@@ -124,7 +130,7 @@ class Dispatch:
 
     def stop(self, keeps_renewals: bool = False) -> None:
         """Ends all streams and all calls that wait, so that their clients go to another member."""
-        self._admission.is_stopped = True
+        self._admission.stop()
         self._streams.finish_all(RequestError(STOPPED), keeps_renewals)
         for unary in list(self._waiting.values()):
             unary.work.is_endless = False  # so the stop waits for its error
@@ -137,6 +143,11 @@ class Dispatch:
 
     # Calls with a task
 
+    def _wait_for_first_leader(self, method: Method, call: Call, request: Any) -> Wait | None:
+        """Also sets `_has_had_leader`, with which the frequent requests save this function call."""
+        self._has_had_leader = self._admission.first_leader.has_come()
+        return self._admission.wait_for_first_leader(method, call, request)
+
     def _start(self, coroutine: Any, call: Call) -> asyncio.Task[Any]:
         call.work.share.charge(TASK_SECONDS)
         task: asyncio.Task[Any] = asyncio.get_running_loop().create_task(coroutine)
@@ -144,9 +155,13 @@ class Dispatch:
         task.add_done_callback(self._tasks.pop)
         return task
 
-    async def _kv_in_task(self, method: Method, command: Operation, serializable: bool, call: Call, done: Done) -> None:
+    async def _kv_in_task(
+        self, method: Method, command: Operation, serializable: bool, call: Call, done: Done, wait: Wait | None
+    ) -> None:
         """For the audit log, which needs the user's name before the change, and for the moments after a start."""
         try:
+            if wait is not None:
+                await wait.finished()
             await self._service.check_version()
             refusal = self._admission.refusal(call, serializable and method is methods.RANGE)
             if refusal is not None:
@@ -164,11 +179,13 @@ class Dispatch:
         self._keys.execute(command, serializable, call, finish)
 
     async def _unary_in_task(
-        self, method: Method, request: Fields, call: Call, unary: _UnaryCall
+        self, method: Method, request: Fields, call: Call, unary: _UnaryCall, wait: Wait | None
     ) -> Fields | RequestError:
         user = ""
         result: Fields | RequestError
         try:
+            if wait is not None:
+                await wait.finished()
             verified = await self._admission.prepare(method, call, bool(request.get("linearizable")))
             if method.changes and not method.waits:
                 unary.task = None

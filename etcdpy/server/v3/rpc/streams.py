@@ -16,6 +16,7 @@ from etcdpy.server.process.scheduler import SMALL
 from etcdpy.server.v3.errors import NO_LEADER, ErrorKind, RequestError
 from etcdpy.server.v3.rpc.call import Call, Session, Sink
 from etcdpy.server.v3.rpc.counters import CANCELED, CODES, OK, MethodCounters
+from etcdpy.server.v3.rpc.first_leader import Wait
 
 log = logging.getLogger(logger_name(__name__))
 
@@ -31,8 +32,8 @@ ELECTIONS_WITHOUT_LEADER: Final = 3
 class Streams:
     """All open streams of a member."""
 
-    def __init__(self, has_leader: Callable[[], bool], election_seconds: float) -> None:
-        self._has_leader = has_leader
+    def __init__(self, has_lost_leader: Callable[[], bool], election_seconds: float) -> None:
+        self._has_lost_leader = has_lost_leader
         self._election_seconds = election_seconds
         self._open: dict[_Stream, bool] = {}  # and whether it requires a leader
         self._timer: asyncio.TimerHandle | None = None
@@ -54,7 +55,7 @@ class Streams:
                 stream.finish(error)
 
     def _tick(self) -> None:
-        self._without_leader = 0 if self._has_leader() else self._without_leader + 1
+        self._without_leader = self._without_leader + 1 if self._has_lost_leader() else 0
         if self._without_leader >= ELECTIONS_WITHOUT_LEADER:
             for stream in [stream for stream, requires_leader in self._open.items() if requires_leader]:
                 stream.finish(RequestError(NO_LEADER))
@@ -77,15 +78,19 @@ class _Stream:
         self._has_all_requests = False
         self._has_ended = False
         self._admission: asyncio.Task[None] | None = None
+        self._wait: Wait | None = None
 
     def begin(self, admitted: Call, opener: Opener) -> None:
         self._session = opener(admitted, self)
 
-    def begin_later(self, admit: Callable[[], Awaitable[Call]], opener: Opener) -> None:
-        self._early = deque()
+    def begin_later(self, admit: Callable[[], Awaitable[Call]], opener: Opener, wait: Wait | None) -> None:
+        self._early, self._wait = deque(), wait
         self._admission = run_for(self, self._begin(admit, opener))
 
     async def _begin(self, admit: Callable[[], Awaitable[Call]], opener: Opener) -> None:
+        if self._wait is not None:
+            await self._wait.finished()
+            self._wait = None
         call = await admit()
         self._session = opener(call, self)
         await call.work.finish(self._pass_on_early_requests(self._session), SMALL)
@@ -111,6 +116,8 @@ class _Stream:
         if self._early is not None:
             self._early.append(request)
             self.pause_requests()
+            if self._wait is not None:
+                self._wait.add_request(request)
         elif self._session is not None:
             self._session.receive(request)
 
