@@ -79,20 +79,20 @@ class Maintenance:
     async def status(self, request: Fields, call: Call) -> Fields:
         """Also answered by a member without a leader."""
         node, machine = self._service.cluster.node, self._service.machine
-        status, keys, used = node.status, machine.store.keys, self._service.quota.used_bytes()
+        status, size = node.status, max(self._service.quota.used_bytes(), EMPTY_BYTES)
         errors = [] if status.lead else [NO_LEADER.message]
         errors += [NoSpace.text + node.disk.shortage] if node.disk.lacks_space else []
         errors += [f"memberID:{member} alarm:{alarm_name(kind)} " for member, kind in sorted(machine.alarms)]
         return {
             "header": self._service.header(),
             "version": ETCD_VERSION,
-            "dbSize": max(used, EMPTY_BYTES),
+            "dbSize": size,
             "leader": status.lead,
             "raftIndex": status.raft_index,
             "raftTerm": node.term,
             "raftAppliedIndex": status.applied_index,
             "errors": errors,
-            "dbSizeInUse": max(used - keys.bytes + keys.living_bytes, EMPTY_BYTES),
+            "dbSizeInUse": size,  # tools take the difference for what Defragment would free
             "isLearner": self._service.is_learner,
             "storageVersion": self._service.cluster.etcd_version,
             "dbSizeQuota": self._service.quota.limit_bytes,

@@ -79,7 +79,7 @@ def test_the_status_shows_each_number_in_its_place() -> None:
         api.node.status = api.node.status._replace(lead=7, term=3, raft_index=9, applied_index=8)
         status = await result(api, "maintenance/status", {})
         assert [status[name] for name in ("leader", "raftTerm", "raftIndex", "raftAppliedIndex")] == list("7398")
-        assert 0 < int(status["dbSizeInUse"]) < 50_000 < int(status["dbSize"])
+        assert 50_000 < int(status["dbSizeInUse"]) == int(status["dbSize"]), "the history is in use"
         assert "errors" not in status
         api.node.status = api.node.status._replace(lead=0)
         assert (await result(api, "maintenance/status", {}))["errors"] == ["etcdserver: no leader"]
