@@ -70,8 +70,19 @@ class Proposal:
         return old
 
 
+class _Own:
+    """Marks the callback of a write that has no client."""
+
+    def __init__(self, done: Done) -> None:
+        self._done = done
+
+    def __call__(self, result: Any) -> None:
+        self._done(result)
+
+
 class Proposals:
-    """All unanswered writes of this member. `failed` counts those that ended with an error."""
+    """All unanswered writes of this member. `failed` counts those without a client that ended with an error. Whoever
+    serves a client counts its writes, because a write that succeeds here may be too late for the client."""
 
     def __init__(
         self,
@@ -114,18 +125,18 @@ class Proposals:
         work = (
             COMMAND_SECONDS if self._expected_seconds is None else COMMAND_SECONDS + self._expected_seconds([command])
         )
-        return self._asked.add(packed, done, now, client, work)
+        return self._asked.add(packed, _Own(done) if client is None else done, now, client, work)
 
     def ask_in_term(self, command: Any, done: Done, now: float, term: int) -> None:
         """Adds a command that waits neither for its turn nor for the window, and belongs to this term alone."""
         proposal_id = self.next_id()
-        proposal = Proposal(proposal_id, pack_commands(proposal_id, [pack_value(command)]), [done], now)
+        proposal = Proposal(proposal_id, pack_commands(proposal_id, [pack_value(command)]), [_Own(done)], now)
         proposal.only_term = term
         self._due.append(proposal)
 
     def ask_alone(self, proposal_id: int, payload: bytes | ConfChange, done: Done, now: float) -> None:
         """Adds a payload that can't be combined with others. Its id comes from `next_id`."""
-        self._due.append(Proposal(proposal_id, payload, [done], now))
+        self._due.append(Proposal(proposal_id, payload, [_Own(done)], now))
 
     # Proposing
 
@@ -237,6 +248,6 @@ class Proposals:
         return old
 
     def _fail(self, waiters: Sequence[Done], error: ClusterError) -> None:
-        self.failed += len(waiters)
         for done in waiters:
+            self.failed += int(isinstance(done, _Own))
             done(error)

@@ -101,6 +101,7 @@ def test_waiting_calls_get_an_error_at_a_stop_and_do_not_delay_it(alone, begin):
     assert not any(link.first() for link in links)
 
 
+@pytest.mark.long
 def test_the_memory_of_waiting_calls_is_limited(alone):
     large = {"create_request": {"key": bytes(1_900_000)}}
     with GrpcClient(alone.endpoint) as client:

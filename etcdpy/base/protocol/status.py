@@ -7,6 +7,7 @@ from urllib.parse import quote_from_bytes
 
 Headers: TypeAlias = tuple[tuple[bytes, bytes], ...]
 
+CANCELED: Final = 1
 DEADLINE_EXCEEDED: Final = 4
 NOT_FOUND: Final = 5
 RESOURCE_EXHAUSTED: Final = 8

@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections.abc import Callable
-from typing import NamedTuple, Protocol, TypeAlias
+from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from cluster.errors import without_frames
 from etcdpy.base.moved import logger_name
-from etcdpy.base.protocol.status import INTERNAL, StatusError
+from etcdpy.base.protocol.status import DEADLINE_EXCEEDED, INTERNAL, StatusError
 from etcdpy.server.grpc.head import Head
 from etcdpy.server.grpc.outbox import Outbox, Stream
 from etcdpy.server.process.memory import Reservation
 
 log = logging.getLogger(logger_name(__name__))
+
+DEADLINE_MARGIN_SECONDS: Final = 0.1
+"""A client's timer starts before ours. So at its deadline, it resets the stream or disconnects a little before ours."""
 
 
 class Call(Stream):
@@ -43,6 +47,8 @@ class Call(Stream):
 
     def finish(self, error: StatusError | None = None) -> None:
         self.release_request()
+        if error is not None and self.is_open:
+            self.work.fail(error.code)
         super().finish(error)
 
     def pause(self) -> None:
@@ -73,6 +79,8 @@ class Call(Stream):
 
     def close(self) -> None:
         """The callbacks are dropped, because they refer back to the call."""
+        if not self.work.has_ended and 0 < self.deadline < time.monotonic() + DEADLINE_MARGIN_SECONDS:
+            self.work.fail(DEADLINE_EXCEEDED)
         super().close()
         if self.timer is not None:
             self.timer.cancel()

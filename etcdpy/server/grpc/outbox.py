@@ -18,7 +18,16 @@ from typing import Final
 
 from etcdpy.base.moved import logger_name
 from etcdpy.base.protocol.framing import PREFIX_BYTES, TRAFFIC, prefix
-from etcdpy.base.protocol.status import OK_TRAILERS, RESPONSE_HEADERS, StatusError, only_trailers_of, trailers_of
+from etcdpy.base.protocol.status import (
+    CANCELED,
+    INTERNAL,
+    OK_TRAILERS,
+    RESOURCE_EXHAUSTED,
+    RESPONSE_HEADERS,
+    StatusError,
+    only_trailers_of,
+    trailers_of,
+)
 from etcdpy.server.grpc.http2 import ENHANCE_YOUR_CALM, NO_ERROR, Http2
 from etcdpy.server.http.link import Link
 from etcdpy.server.http.two_threads import Write, write_all
@@ -279,7 +288,7 @@ class Stream:
     def close(self) -> None:
         """Frees all that is not sent, because the stream is gone."""
         self._outbox.forget(self.id)
-        self._give_up()
+        self._give_up(CANCELED)
 
     def advance(self) -> bool:
         """Does the next step that needed room. Returns whether there may be another."""
@@ -298,7 +307,7 @@ class Stream:
         try:
             piece = next(backlog[0][0], None)
         except StatusError as error:
-            self._give_up()
+            self._give_up(error.code)
             self._end(error)
             return
         except Exception as failure:
@@ -323,7 +332,7 @@ class Stream:
 
     def reset(self, error_code: int = ENHANCE_YOUR_CALM) -> None:
         """No status can follow a part of a message. For the default code, clients report RESOURCE_EXHAUSTED."""
-        self._give_up()
+        self._give_up(RESOURCE_EXHAUSTED if error_code == ENHANCE_YOUR_CALM else INTERNAL)
         self._outbox.http2.reset(self.id, error_code)
         self._outbox.flush_soon()
 
@@ -342,7 +351,10 @@ class Stream:
         self._outbox.backlog_bytes += len(rest) - len(self._rest)
         self._rest = rest
 
-    def _give_up(self) -> None:
+    def _give_up(self, code: int) -> None:
+        """`code` is the status that the client reports for the unfinished call."""
+        if not self.work.has_ended:
+            self.work.fail(code)
         if self._backlog is not None:
             self._outbox.backlog_bytes -= sum([held for _, held in self._backlog])
             self._backlog = None

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Final, Protocol, TypeAlias
 
+from etcdpy.base.protocol.status import CANCELED
 from etcdpy.server.http.responses import Headers
 from etcdpy.server.http.wire import Framing, chunk, last_chunk
 from etcdpy.server.process.scheduler import LARGE
@@ -68,14 +69,17 @@ class LargeResponse:
         self.headers = headers
         self._pieces: Iterator[bytes] | None = pieces
         self._work = work
+        work.failure = CANCELED  # until the last piece is made
         work.wait_for_client(self._give_up)
 
     def chunks(self, framing: Framing) -> Iterator[bytes]:
         if framing.head_only:
+            self._work.failure = 0
             return
         while self._pieces is not None:
             piece = next(self._pieces, None)
             if piece is None:
+                self._work.failure = 0
                 yield last_chunk(framing)
                 return
             self._work.wait_for_client(self._give_up)

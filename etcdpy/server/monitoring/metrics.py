@@ -54,7 +54,11 @@ class MemberMetrics(Collector):
             "Writes that this member has proposed, and that wait for their result.",
             node.proposals_pending,
         )
-        yield CounterMetricFamily("etcd_server_proposals_failed", "Proposals that failed.", node.proposals_failed)
+        yield CounterMetricFamily(
+            "etcd_server_proposals_failed",
+            "Writes that got no result: they timed out, or their client gave up first.",
+            node.proposals_failed + self._sources.failed_writes(),
+        )
         yield CounterMetricFamily(
             "etcd_server_leader_changes_seen", "Times that this member has seen a new leader.", node.leader_changes
         )

@@ -41,6 +41,7 @@ class Sources:
         self.is_compiled = False
         self.log_bytes: Callable[[], int] = int
         self.slow_applies: Callable[[], int] = int
+        self.failed_writes: Callable[[], int] = int
         self.compared_at: Callable[[], float] = float
         self.hash_seconds: Callable[[], float] = float
         self.disk_usage = DiskUsage(log_directory, snapshot_directory)

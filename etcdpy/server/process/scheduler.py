@@ -163,6 +163,10 @@ class Share(Record):
         self._hung_up_at = monotonic()
 
     @property
+    def has_hung_up(self) -> bool:
+        return self._hung_up_at > 0.0
+
+    @property
     def seems_gone(self) -> bool:
         return self._hung_up_at > 0.0 and monotonic() - self._hung_up_at >= HALF_CLOSED_SECONDS
 

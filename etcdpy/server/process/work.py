@@ -7,7 +7,7 @@ from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from functools import partial
 from traceback import walk_tb
-from typing import Any, Protocol, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 
 from cluster.errors import without_frames
 from etcdpy.server.process.errors import WorkEnded
@@ -16,9 +16,22 @@ from etcdpy.server.process.scheduler import LARGE, SMALL, TASK_SECONDS, Job, Sha
 
 T = TypeVar("T")
 
+PATIENCE_SECONDS: Final = 0.1
+"""In HTTP/1.1, a client that gives up looks like one that has only closed its sending side. Both get their response.
+In the metrics, the client has given up if its call took longer than this."""
+
 
 class Cancellable(Protocol):
     def cancel(self) -> object: ...
+
+
+class Tally:
+    """Counts one call in the metrics of its API. Only the end of the call shows what the client got: a write may
+    succeed after its client's deadline, and a response may be cut off."""
+
+    def count(self, failure: int) -> None:
+        """Called once, with `Work.failure`."""
+        raise NotImplementedError
 
 
 class Work:
@@ -33,6 +46,8 @@ class Work:
         self.renews_leases = False  # the stop ends it last
         self.may_pause = False  # its client may stop reading for minutes, unless it holds room
         self.holds_room = False  # in a pool for which other calls wait
+        self.tally: Tally | None = None
+        self.failure = 0  # gRPC's status code, if the transport knows that the client gets no complete result
         self._pending: Cancellable | None = None  # most calls have one, and so need no list
         self._more_pending: list[Cancellable] | None = None
         self._reservations: list[Reservation] | None = None
@@ -47,6 +62,9 @@ class Work:
     def end(self) -> None:
         """May be called twice."""
         self.has_ended, self.on_endless = True, None
+        tally, self.tally = self.tally, None
+        if tally is not None:
+            tally.count(self.failure)
         if self._reservations is not None:
             self._release_all()
         if self._pending is not None:
@@ -55,6 +73,10 @@ class Work:
             first.cancel()
             for one in more or ():
                 one.cancel()
+
+    def fail(self, code: int) -> None:
+        """Records what the client gets instead of a result. The first reason counts."""
+        self.failure = self.failure or code
 
     def make_endless(self) -> None:
         """Call this before a wait without a limit. A half-closed client then counts as gone."""

@@ -9,12 +9,17 @@ from typing import Final
 from etcdpy.base.moved import logger_name
 from etcdpy.server.histogram import REQUEST_BUCKETS, Histogram
 from etcdpy.server.process.limited_warnings import SlowWarning
+from etcdpy.server.process.work import Tally
 
 log = logging.getLogger(logger_name(__name__))
 
 METHODS: Final = ("GET", "QGET", "HEAD", "PUT", "POST", "DELETE")
 SLOW_SECONDS: Final = 0.1
 """Like etcd's limit for applying a request."""
+
+NO_RESULT: Final = 500
+"""The status of a timeout. As in etcd, it also stands for a client that has left before its response."""
+_WRITES: Final = ("PUT", "POST", "DELETE")
 
 
 class RequestCounters:
@@ -23,7 +28,31 @@ class RequestCounters:
 
     def __init__(self) -> None:
         self.received: Counter[str] = Counter(dict.fromkeys(METHODS, 0))
-        self.failed: Counter[tuple[str, int]] = Counter()
+        # Prometheus' `rate` sees the first failures only if it has seen a zero before.
+        self.failed: Counter[tuple[str, int]] = Counter({(method, NO_RESULT): 0 for method in METHODS})
         self.durations = {method: Histogram(REQUEST_BUCKETS) for method in METHODS}
         self.slow = SlowWarning(log, "request took too long", SLOW_SECONDS)
         self.watches = 0
+
+    @property
+    def failed_writes(self) -> int:
+        """The writes whose clients got no result."""
+        return sum([self.failed[method, NO_RESULT] for method in _WRITES])
+
+
+class RequestTally(Tally):
+    """Counts a request that can't be answered at once, when its work ends. Whoever responds sets `seconds`, and
+    `error_status`, which is 0 for a success."""
+
+    def __init__(self, counters: RequestCounters, method: str) -> None:
+        self.error_status = NO_RESULT
+        self.seconds = 0.0
+        self._counters, self._method = counters, method
+        counters.received[method] += 1
+
+    def count(self, failure: int) -> None:
+        status = NO_RESULT if failure else self.error_status
+        if status:
+            self._counters.failed[self._method, status] += 1
+        else:
+            self._counters.durations[self._method].observe(self.seconds)

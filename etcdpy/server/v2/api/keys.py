@@ -22,8 +22,8 @@ from etcdpy.server.http.stream import LargeResponse, Stream
 from etcdpy.server.login.credentials import Credentials
 from etcdpy.server.login.verifier import UNKNOWN, Unknown
 from etcdpy.server.process.audit_log import REFUSED, AuditLog
-from etcdpy.server.process.work import Work, resolve
-from etcdpy.server.v2.api.counters import SLOW_SECONDS, RequestCounters
+from etcdpy.server.process.work import PATIENCE_SECONDS, Work, resolve
+from etcdpy.server.v2.api.counters import NO_RESULT, SLOW_SECONDS, RequestCounters, RequestTally
 from etcdpy.server.v2.api.parse import KEYS_PREFIX, KeysRequest, has_form_body, parse_keys
 from etcdpy.server.v2.api.reads import Reads, Rendered
 from etcdpy.server.v2.api.refused import body_too_large
@@ -183,14 +183,19 @@ class Keys:
             done = self._when_done(method, request, begun, reply, access, credentials, work)
             command = command if access is None else self._on_behalf(access, command, credentials)
             work.cancel_at_end(self._service.write(command, done, work.share))
-        elif operation.quorum or (result := self._reads.read_if_small(operation)) is None:
+        elif operation.quorum or work.tally is not None or (result := self._reads.read_if_small(operation)) is None:
             counted = _QUORUM_GET if operation.quorum else method
             self._reads.read(
                 operation, work, self._when_done(counted, request, begun, reply, access, credentials, work)
             )
         else:
             self._counters.received[method] += 1
-            reply(self._response(method, request, result, begun, work))
+            seconds = time.monotonic() - begun
+            if type(result) is Event:
+                self._counters.durations[method].observe(seconds)
+            elif isinstance(result, Exception):
+                self._counters.failed[method, as_etcd_error(result).http_status] += 1
+            reply(self._response(method, request, result, seconds, work))
 
     def _on_behalf(self, access: Access, command: Any, credentials: Credentials) -> Any:
         """The permission is checked again when the command is applied. So is the password, if all members can."""
@@ -212,7 +217,9 @@ class Keys:
         work: Work,
     ) -> Callable[[Any], None]:
         """Counts a request that needs the cluster. Returns the function that answers it with the cluster's result."""
-        self._counters.received[method] += 1
+        earlier = work.tally  # of a request that begins again
+        tally = earlier if type(earlier) is RequestTally else RequestTally(self._counters, method)
+        work.tally, tally.error_status = tally, NO_RESULT
         reads = type(request.operation) is Get
 
         def done(result: Any) -> None:
@@ -222,11 +229,15 @@ class Keys:
                 )
             try:
                 if self._auth.enabled:
-                    if self._is_outdated(reads, result, access, credentials):
+                    if not work.has_ended and self._is_outdated(reads, result, access, credentials):
+                        tally.error_status = DENIED.http_status  # unless it is admitted again
                         self.perform("GET" if method == _QUORUM_GET else method, request, reply, credentials, work)
                         return
                     result = self._as_allowed(result, access or Access("", request.key, request.recursive, True))
-                response = self._response(method, request, result, begun, work)
+                tally.seconds = time.monotonic() - begun
+                response = self._response(method, request, result, tally.seconds, work)
+                if tally.seconds <= PATIENCE_SECONDS or not work.share.has_hung_up:
+                    tally.error_status = response.status if type(response) is Response and response.status >= 400 else 0
             except Exception:  # the node calls this function, and an exception would stop it
                 log.exception("response could not be encoded")
                 response = self.refusal(as_etcd_error(RuntimeError()))
@@ -252,25 +263,20 @@ class Keys:
         return _without_old_values(result)
 
     def _response(
-        self, method: str, request: KeysRequest, result: Any, begun: float, work: Work
+        self, method: str, request: KeysRequest, result: Any, seconds: float, work: Work
     ) -> Response | LargeResponse:
-        counters, seconds = self._counters, time.monotonic() - begun
         if seconds > SLOW_SECONDS:
             size = len(request.key) + len(getattr(request.operation, "value", None) or "")
-            counters.slow.add(seconds, work.share.log_fields, method=method, key=request.key, request_size=size)
+            self._counters.slow.add(seconds, work.share.log_fields, method=method, key=request.key, request_size=size)
         if type(result) is Event:
-            counters.durations[method].observe(seconds)
             node = self._service.node
             no_value, cluster_id = request.no_value_on_success, self._service.cluster_id
             return event_response(result, no_value, cluster_id, node.raft_index, node.term)
         if isinstance(result, Rendered):
-            counters.durations[method].observe(seconds)
             node = self._service.node
             headers = watch_headers(self._service.cluster_id, result.index, node.raft_index, node.term)
             return LargeResponse(headers, result.pieces(), work)
-        error = as_etcd_error(result)
-        counters.failed[method, error.http_status] += 1
-        return self.refusal(error)
+        return self.refusal(as_etcd_error(result))
 
     def refusal(self, error: EtcdError) -> Response:
         return error_response(error, self._service.cluster_id)

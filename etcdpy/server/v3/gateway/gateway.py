@@ -140,13 +140,17 @@ class Gateway:
     async def _unary(self, method: Method, request: Fields, call: Call, seconds: float | None = None) -> Any:
         """The response, or a RequestError. The end of the work, which follows, cancels a call that is too late."""
         if seconds == 0:
+            self._dispatch.refused(method, DEADLINE_EXCEEDED.code)
             return RequestError(DEADLINE_EXCEEDED)
         loop = asyncio.get_running_loop()
         finished: asyncio.Future[Any] = loop.create_future()
         if seconds is not None:
             call.work.cancel_at_end(loop.call_later(seconds, resolve, finished, RequestError(DEADLINE_EXCEEDED)))
         await call.work.in_turn(partial(self._dispatch.unary, method, request, call, partial(resolve, finished)))
-        return await finished
+        result = await finished
+        if isinstance(result, RequestError):
+            call.work.fail(result.kind.code)
+        return result
 
     def _parts(self, method: Method, result: Any) -> Iterator[str]:
         if method in KEY_METHODS:

@@ -66,6 +66,8 @@ class Outbox:
 
     def finish(self, error: RequestError | None) -> None:
         self._has_ended, self.error = True, error
+        if error is not None:
+            self._work.fail(error.kind.code)
         self._news.set()
 
     def pause_requests(self) -> None:

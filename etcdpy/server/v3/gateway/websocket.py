@@ -68,5 +68,5 @@ async def _read(method: Method, socket: WebSocket, session: Session, outbox: Out
     except RequestError as refusal:
         error = without_frames(refusal)
     finally:
-        session.close()
         outbox.finish(error)
+        session.close()

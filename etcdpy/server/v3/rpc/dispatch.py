@@ -7,8 +7,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from time import perf_counter
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from cluster.errors import without_frames
 from etcdpy.base.moved import logger_name
@@ -23,7 +22,7 @@ from etcdpy.server.v3.rpc.access import Access
 from etcdpy.server.v3.rpc.admission import STOPPED, Admission
 from etcdpy.server.v3.rpc.audit import Audit
 from etcdpy.server.v3.rpc.call import Call, Session, Sink
-from etcdpy.server.v3.rpc.counters import CANCELED, OK, SLOW_SECONDS, Counters, MethodCounters
+from etcdpy.server.v3.rpc.counters import Counters, UnaryTally
 from etcdpy.server.v3.rpc.first_leader import Wait
 from etcdpy.server.v3.rpc.kv import Done, KeyRequest, Keys, is_read
 from etcdpy.server.v3.rpc.kv_requests import KEY_METHODS, command_of
@@ -34,6 +33,10 @@ log = logging.getLogger(logger_name(__name__))
 
 Handler: TypeAlias = Callable[[Fields, Call], Awaitable[Fields]]
 """Executes an admitted request. Raises RequestError."""
+
+_ADMINISTRATION: Final = ("/etcdserverpb.Cluster/", "/etcdserverpb.Maintenance/")
+_WRITES: Final = frozenset(one for one in methods.METHODS if one.changes and not one.path.startswith(_ADMINISTRATION))
+"""Their calls count as proposals. The node itself counts the changes of members."""
 
 
 class Dispatch:
@@ -218,19 +221,14 @@ class _UnaryCall:
     ) -> None:
         self.task: asyncio.Task[Any] | None = None
         self._method, self._request, self.work, self._done = method, request, call.work, done
-        self._all, self._own, self._admission = counters, counters.methods[method], admission
-        self._own.started += 1
-        self._begun: float = perf_counter()
+        self._admission = admission
+        self._tally = UnaryTally(counters, method, call.work, method in _WRITES, None)
 
     def finish(self, task: asyncio.Task[Any]) -> None:
-        seconds: float = perf_counter() - self._begun
         if task.cancelled() and not self._admission.is_stopped:
-            self._own.finished(CANCELED, seconds)
             return
         result = RequestError(STOPPED) if task.cancelled() else task.result()
-        self._own.finished(result.kind.code if isinstance(result, RequestError) else OK, seconds)
-        if seconds > SLOW_SECONDS and not self._method.waits:
-            self._all.add_slow(seconds, self._method, self._request, result, self.work.share)
+        self._tally.set_result(self._request, result)
         if self._method.waits:
             self.work.is_endless = False  # a stop must not cut off the news that the client has the lock
         self._done(result)
@@ -256,20 +254,9 @@ class _KeyCall(KeyRequest):
         method: Method,
     ) -> None:
         super().__init__(keys, command, serializable, call, done)
-        own: MethodCounters = counters.methods[method]
-        own.started += 1
-        self._all = counters
-        self._own = own
-        self._method = method
-        self._begun: float = perf_counter()
+        latencies = counters.reads if self.reads else counters.writes
+        self._tally = UnaryTally(counters, method, call.work, not self.reads, latencies)
 
     def end(self, result: Any) -> None:
-        seconds: float = perf_counter() - self._begun
-        if isinstance(result, RequestError):
-            self._own.finished(result.kind.code, seconds)
-        else:
-            self._own.finished(OK, seconds)
-            (self._all.reads if self.reads else self._all.writes).observe(seconds)
-        if seconds > SLOW_SECONDS:
-            self._all.add_slow(seconds, self._method, self.command, result, self.share)
+        self._tally.set_result(self.command, result)
         self._done(result)

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import sys
 from functools import partial
 from typing import Any, Final
 
@@ -27,8 +28,7 @@ log = logging.getLogger(__name__)
 MAX_BYTES = 128 << 20
 """For all waiting calls together."""
 CALL_BYTES: Final = 8 << 10
-VALUE_BYTES: Final = 32
-"""About the memory of a call with its task, and of each value in its request, without the content."""
+"""About the memory of a call with its task, without its request."""
 POLL_SECONDS: Final = 0.01
 
 TOO_MANY_WAIT: Final = ErrorKind(UNAVAILABLE, "etcdserver: too many requests wait for the first leader")
@@ -39,7 +39,7 @@ class FirstLeader:
     """The calls that wait, and their memory."""
 
     def __init__(self, node: Node) -> None:
-        self._has_come = False
+        self._has_come = node.status.lead != 0
         self._node = node
         self._sizes: dict[Wait, int] = {}  # in the order of arrival
         self._total_bytes = 0
@@ -53,8 +53,8 @@ class FirstLeader:
     def begin_wait(self, work: Work, request: Any) -> Wait:
         wait = Wait(self, work)
         self._sizes[wait] = 0
-        work.cancel_at_end(wait)
         self.charge(wait, CALL_BYTES + _memory_of(request))
+        work.cancel_at_end(wait)
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(POLL_SECONDS, self._poll)
         if self._log_limit.passes("waits"):
@@ -63,8 +63,6 @@ class FirstLeader:
 
     def charge(self, wait: Wait, size: int) -> None:
         """Adds to the memory of a call that still waits. Above the limit, the call is refused."""
-        if wait not in self._sizes:
-            return
         self._sizes[wait] += size
         self._total_bytes += size
         if self._total_bytes > MAX_BYTES:
@@ -94,6 +92,7 @@ class Wait:
 
     def __init__(self, first_leader: FirstLeader, work: Work) -> None:
         self.work = work
+        self.has_ended = False
         self._first_leader = first_leader
         self._was_endless = work.is_endless
         self._error: asyncio.Future[ErrorKind | None] = asyncio.get_running_loop().create_future()
@@ -113,6 +112,7 @@ class Wait:
 
     def end(self, error: ErrorKind | None) -> None:
         """Thousands of calls may go on together, so each does it in its client's turn."""
+        self.has_ended = True
         self.work.is_endless = self._was_endless
         if error is None:
             self.work.share.wake(partial(resolve, self._error, None))
@@ -121,8 +121,5 @@ class Wait:
 
 
 def _memory_of(value: Any) -> int:
-    if isinstance(value, (bytes, str)):
-        return VALUE_BYTES + len(value)
-    if isinstance(value, dict):
-        value = list(value.values())
-    return VALUE_BYTES + (sum(map(_memory_of, value)) if isinstance(value, (list, tuple)) else 0)
+    parts = list(value.values()) if isinstance(value, dict) else value
+    return sys.getsizeof(value) + (sum(map(_memory_of, parts)) if isinstance(parts, (list, tuple)) else 0)

@@ -13,6 +13,7 @@ from cluster.errors import without_frames
 from etcdpy.base.moved import logger_name
 from etcdpy.base.protocol.kinds import Fields
 from etcdpy.server.process.scheduler import SMALL
+from etcdpy.server.process.work import Work
 from etcdpy.server.v3.errors import NO_LEADER, ErrorKind, RequestError
 from etcdpy.server.v3.rpc.call import Call, Session, Sink
 from etcdpy.server.v3.rpc.counters import CANCELED, CODES, OK, MethodCounters
@@ -41,7 +42,7 @@ class Streams:
 
     def open(self, call: Call, sink: Sink, counters: MethodCounters) -> _Stream:
         """The caller must begin it."""
-        stream = _Stream(sink, counters, self._open.pop)
+        stream = _Stream(call.work, sink, counters, self._open.pop)
         stream.renews_leases = call.work.renews_leases
         self._open[stream] = call.requires_leader
         if call.requires_leader and self._timer is None:
@@ -66,9 +67,10 @@ class Streams:
 class _Stream:
     """A `Session` for the transport, and a `Sink` for the service. Requests wait here until the call is admitted."""
 
-    def __init__(self, sink: Sink, counters: MethodCounters, on_end: Callable[[_Stream], object]) -> None:
+    def __init__(self, work: Work, sink: Sink, counters: MethodCounters, on_end: Callable[[_Stream], object]) -> None:
         counters.started += 1
         self.renews_leases = False
+        self._work = work
         self._sink = sink
         self._counters = counters
         self._on_end = on_end
@@ -115,8 +117,9 @@ class _Stream:
         self._counters.received += 1
         if self._early is not None:
             self._early.append(request)
-            self.pause_requests()
-            if self._wait is not None:
+            if self._wait is None or self._wait.has_ended:
+                self.pause_requests()
+            else:  # a paused websocket would not notice that its client has left
                 self._wait.add_request(request)
         elif self._session is not None:
             self._session.receive(request)
@@ -128,7 +131,7 @@ class _Stream:
 
     def close(self) -> None:
         if not self._has_ended:
-            self._end(CANCELED)
+            self._end(self._work.failure or CANCELED)
 
     # Sink
 
