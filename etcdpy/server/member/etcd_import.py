@@ -93,7 +93,7 @@ def _read(config: Config, layout: Layout) -> _Import:
             load(layout, None, state.v2, state.v3, progress.show)
             return _Import(_tied_to(state, membership), own, 1, state)
         found = read_log(layout, progress.show)
-        history = History(found)
+        history = History(found, layout)
         membership, own = _members_from_log(config, layout, history, found.member_id)
         load(layout, history, state.v2, state.v3, progress.show)
         return _Import(membership, own, 1 if history.is_unused_restore else max(found.term, 1), state)

@@ -11,7 +11,7 @@ from etcdpy.base.moved import logger_name
 from etcdpy.server.etcd_files.bbolt.pages import DamagedFile
 from etcdpy.server.etcd_files.directory import messages
 from etcdpy.server.etcd_files.directory.files import Layout
-from etcdpy.server.etcd_files.directory.members import change_members, saved_members
+from etcdpy.server.etcd_files.directory.members import change_members, members_in_database, saved_members
 from etcdpy.server.etcd_files.directory.v2_store import METHODS, V2Store
 from etcdpy.server.etcd_files.directory.v3_writes import apply_writes
 from etcdpy.server.etcd_files.directory.wal import Log, Snapshot
@@ -25,28 +25,45 @@ log = logging.getLogger(logger_name(__name__))
 _NORMAL, _CONF_CHANGE = 0, 1
 _APPLIED_INDEX: Final = b"consistent_index"
 _SINCE_3_5: Final = (b"term", b"confState")
+_SINCE_3_6: Final = b"storageVersion"
+_NEEDS_SNAP_FILE: Final = "no valid .snap file fits the log, and etcd before 3.6 has its v2 keys and its members there"
 
 
 class History:
     """What etcd's log says: the members, the v2 store, and the v3 requests. Raises ValueError, LookupError, TypeError
     and DecodeError for damaged content."""
 
-    def __init__(self, found: Log) -> None:
+    def __init__(self, found: Log, layout: Layout) -> None:
         self.snapshot = found.snapshot
         self.last_index = found.snapshot.last_index + len(found.entries)
         self.v2 = V2Store(found.snapshot.v2_store)
-        self.membership: Membership = saved_members(found.cluster_id, self.v2)
+        self.membership, members_index = _first_members(found, self.v2, layout)
         self.v3_entries: list[Any] = []
-        self.is_unused_restore = found.snapshot[:2] == (len(self.membership.members), 1) and not found.entries
         for entry in found.entries:
             if entry.type == _CONF_CHANGE:
-                change_members(self.membership, self.v2, entry.data)
+                if entry.index > members_index:
+                    change_members(self.membership, self.v2, entry.data)
             elif entry.type != _NORMAL:
                 raise DamagedFile(f"entry {entry.index} has the unknown type {entry.type}")
             elif (request := messages.V2Request.FromString(entry.data)).method in METHODS:
                 self.v2.apply(request)
             else:
                 self.v3_entries.append(entry)
+        if found.snapshot.lacks_file and self.v2.is_used:
+            raise DamagedFile(_NEEDS_SNAP_FILE)
+        # A restore writes one entry for each member, and a snapshot after them, all in term 1.
+        self.is_unused_restore = self.last_index == len(self.membership.members) and (self.last_index, 1) in found.marks
+
+
+def _first_members(found: Log, v2: V2Store, layout: Layout) -> tuple[Membership, int]:
+    """The members with which the replay begins, and the index of the last entry that they include."""
+    if not found.snapshot.lacks_file:
+        return saved_members(found.cluster_id, v2), found.snapshot.last_index
+    with _database(layout, found.snapshot).open("rb") as opened:
+        file = SnapshotFile(opened, lambda *_: None)
+        if _SINCE_3_6 not in dict(file.items(buckets.META)):
+            raise DamagedFile(_NEEDS_SNAP_FILE)
+        return members_in_database(found.cluster_id, found.member_id, file), _applied_index(file)
 
 
 def load(

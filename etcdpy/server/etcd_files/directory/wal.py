@@ -1,4 +1,4 @@
-"""Reads etcd's Raft log: the newest usable `.snap` file, and the entries after it.
+"""Reads etcd's Raft log: the newest usable snapshot, and the entries after it.
 
 A WAL file is a sequence of frames: 8 bytes with the length, a `Record`, and padding. Each record has the CRC-32C of the
 data of all records so far, also across files. As in etcd, an incomplete write at the end of the last file is ignored.
@@ -26,27 +26,34 @@ _SECTOR_BYTES: Final = 512
 
 
 class Snapshot(NamedTuple):
-    """`v2_store` is JSON, and also has the members. The v3 store is in the database."""
+    """`v2_store` is JSON, and also has the members. The v3 store is in the database. Without a `.snap` file, there
+    is only the position, from a mark in the WAL."""
 
     last_index: int = 0
     term: int = 0
     v2_store: bytes = b""
 
+    @property
+    def lacks_file(self) -> bool:
+        return self.last_index > 0 and not self.v2_store
+
 
 class Log(NamedTuple):
-    """`entries` follow the snapshot, and include those that were not known to be committed."""
+    """`entries` follow the snapshot, and include those that were not known to be committed. `marks` has the index and
+    the term of each snapshot that this part of the WAL mentions."""
 
     cluster_id: int
     member_id: int
     term: int
     snapshot: Snapshot
     entries: list[Any]
+    marks: set[tuple[int, int]]
 
 
 def read_log(layout: Layout, progress: Progress) -> Log:
     """Raises DamagedFile and OSError."""
     segments = layout.segments
-    for snapshot in _snapshots(layout.snap):
+    for snapshot in _snapshots(layout, progress):
         first = [place for place, path in enumerate(segments) if _first_index(path) <= snapshot.last_index]
         if first and (log := _read_after(snapshot, segments[first[-1] :], progress)):
             return log
@@ -57,9 +64,9 @@ def _first_index(segment: Path) -> int:
     return int(segment.stem.partition("-")[2], 16)
 
 
-def _snapshots(directory: Path) -> Iterator[Snapshot]:
-    """The undamaged ones, newest first, and then the empty state."""
-    for path in sorted(directory.glob("*.snap"), reverse=True):
+def _snapshots(layout: Layout, progress: Progress) -> Iterator[Snapshot]:
+    """The undamaged files, newest first, and then the empty state. Marks come last, because they have no v2 store."""
+    for path in sorted(layout.snap.glob("*.snap"), reverse=True):
         try:
             file = messages.SnapFile.FromString(path.read_bytes())
             snapshot = messages.Snapshot.FromString(file.data)
@@ -69,12 +76,21 @@ def _snapshots(directory: Path) -> Iterator[Snapshot]:
         if position.index and google_crc32c.value(file.data) == file.crc:
             yield Snapshot(position.index, position.term, snapshot.v2_store)
     yield Snapshot()
+    marks = {_position(record) for record in _records(layout.segments, progress) if record.type == _MARK}
+    for index, term in sorted(marks, reverse=True):
+        yield Snapshot(index, term)
+
+
+def _position(record: Any) -> tuple[int, int]:
+    mark = messages.Mark.FromString(record.data)
+    return mark.index, mark.term
 
 
 def _read_after(snapshot: Snapshot, segments: Sequence[Path], progress: Progress) -> Log | None:
     """None unless the log confirms the snapshot: etcd may have stopped after it wrote the file."""
     entries: list[Any] = []
-    ids, state, is_marked = messages.Metadata(), messages.HardState(), False
+    marks: set[tuple[int, int]] = set()
+    ids, state = messages.Metadata(), messages.HardState()
     for record in _records(segments, progress):
         if record.type == _ENTRY:
             entry = messages.Entry.FromString(record.data)
@@ -87,11 +103,10 @@ def _read_after(snapshot: Snapshot, segments: Sequence[Path], progress: Progress
         elif record.type == _METADATA:
             ids = messages.Metadata.FromString(record.data)
         elif record.type == _MARK:
-            mark = messages.Mark.FromString(record.data)
-            is_marked = is_marked or (mark.index, mark.term) == snapshot[:2]
-    if not is_marked or not snapshot.last_index <= state.commit <= snapshot.last_index + len(entries):
+            marks.add(_position(record))
+    if snapshot[:2] not in marks or not snapshot.last_index <= state.commit <= snapshot.last_index + len(entries):
         return None
-    return Log(ids.cluster_id, ids.member_id, state.term, snapshot, entries)
+    return Log(ids.cluster_id, ids.member_id, state.term, snapshot, entries, marks)
 
 
 def _records(segments: Sequence[Path], progress: Progress) -> Iterator[Any]:
