@@ -12,7 +12,16 @@ from collections.abc import Awaitable, Callable
 
 from aiohttp import web
 
-from cluster.transport.handshake import ETCDS_STREAMS, IS_ETCD, MISMATCH, SNAPSHOT_PATH, STREAM_PATH, UPGRADE, Refusal
+from cluster.transport.handshake import (
+    ETCDS_STREAMS,
+    IS_ETCD,
+    MISMATCH,
+    NOT_A_STREAM,
+    SNAPSHOT_PATH,
+    STREAM_PATH,
+    UPGRADE,
+    Refusal,
+)
 from cluster.transport.transport import Transport
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
@@ -41,7 +50,8 @@ def peer_handler(transport: Transport, extra: Handler) -> Handler:
 
 async def _stream(transport: Transport, request: web.BaseRequest) -> web.StreamResponse:
     if request.method != "GET" or request.headers.get("Upgrade", "").lower() != UPGRADE:
-        return _refuse(Refusal(400, "not a raft stream request"))
+        refusal, is_from_member = Refusal(400, NOT_A_STREAM), "X-Server-From" in request.headers
+        return _refuse(transport.refused(refusal, request.remote) if is_from_member else refusal)
     verdict = transport.check(request.headers, request.remote, request.get_extra_info("peercert"))
     if isinstance(verdict, Refusal):
         return _refuse(verdict)
@@ -69,11 +79,12 @@ async def _snapshot(transport: Transport, request: web.BaseRequest) -> web.Strea
 
 
 class _Body:
-    """A request's body for `snapshots.receive_snapshot`. The first read answers `Expect: 100-continue`."""
+    """A request's body for `snapshots.receive_snapshot`. The first read answers `Expect: 100-continue`, unless a
+    proxy has done that, and removed the header: nginx would take a second status 100 for the final response."""
 
     def __init__(self, request: web.BaseRequest) -> None:
         self._request = request
-        self._asked = False
+        self._asked = "Expect" not in request.headers
 
     async def readexactly(self, n: int, /) -> bytes:
         if not self._asked and self._request.transport is not None:

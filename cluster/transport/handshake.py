@@ -46,6 +46,21 @@ ETCDS_STREAMS = (f"{STREAM_PATH}/message/", f"{STREAM_PATH}/msgapp/")
 ETCDS_STATUSES = (301, 307)
 """etcd's streams are below `STREAM_PATH`, so Go's router redirects a request for the path itself."""
 
+NOT_A_STREAM = "not a raft stream request"
+PROXY_ADVICE = (
+    f"an HTTP proxy between the members probably doesn't pass `Upgrade: {UPGRADE}`. For nginx, set"
+    " `proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;"
+    " client_max_body_size 0; proxy_request_buffering off;`. For a sidecar, declare the peer port as TCP:"
+    " `appProtocol: tcp` in the Service for Istio, `config.linkerd.io/opaque-ports` for Linkerd"
+)
+_FAILED_UPGRADES = (NOT_A_STREAM, "Bad Request", "Forbidden", "Upgrade Required", "Not Implemented")
+"""A member always gives a reason of its own. So a standard phrase comes from a proxy."""
+
+
+def with_advice(reason: str) -> str:
+    """The reason for a refused stream, for the log. Adds what to do if it points to a proxy."""
+    return f"{reason}: {PROXY_ADVICE}" if reason.endswith(_FAILED_UPGRADES) else reason
+
 
 def request_headers(identity: Identity, to: int) -> dict[str, str]:
     """The headers of a member that opens a connection. Ids are lower-case hexadecimal, as everywhere in etcd's API."""

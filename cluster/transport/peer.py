@@ -25,6 +25,7 @@ from cluster.transport.handshake import (
     UPGRADE,
     Identity,
     request_headers,
+    with_advice,
 )
 from cluster.transport.introduction import DataCheck, Introduction, as_header, from_headers
 from cluster.transport.outbound import Outbound
@@ -170,7 +171,7 @@ class Peer:
     def _report_failure(self, url: str, error: DialError) -> bool:
         """Returns whether DNS may be the cause. That holds for any failure at a name's last good address, because
         another host may have it by now, as after a restart of several containers."""
-        reason = IS_ETCD if error.status in ETCDS_STATUSES else str(error)
+        reason = IS_ETCD if error.status in ETCDS_STATUSES else with_advice(str(error))
         problem = "" if error.is_dns else dns_problem(url)
         lacks_dns = error.is_dns or bool(problem)
         reason = f"{problem}, and at its last address: {reason}" if problem else reason

@@ -18,7 +18,16 @@ from cluster.process.log_limit import HOUR_SECONDS, LogLimit
 from cluster.process.logs import get_logger
 from cluster.tls.certificate import Certificate
 from cluster.transport.dial import DialError, Dialler
-from cluster.transport.handshake import CONFLICT, GONE, Identity, Refusal, check, stated_urls, stated_version
+from cluster.transport.handshake import (
+    CONFLICT,
+    GONE,
+    Identity,
+    Refusal,
+    check,
+    stated_urls,
+    stated_version,
+    with_advice,
+)
 from cluster.transport.inbound import InboundStream
 from cluster.transport.introduction import DataCheck, as_header, from_headers
 from cluster.transport.peer import Peer
@@ -221,7 +230,8 @@ class Transport:
     def refused(self, refusal: Refusal, remote: str | None) -> Refusal:
         """Logs a refusal once an hour for each address, and returns it."""
         if self._refusals.passes((remote, refusal)):
-            log.warning("peer connection rejected", extra={"fields": {"remote": remote, "reason": refusal.reason}})
+            fields = {"remote": remote, "reason": with_advice(refusal.reason)}
+            log.warning("peer connection rejected", extra={"fields": fields})
         return refusal
 
     def _admit(

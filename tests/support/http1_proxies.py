@@ -36,22 +36,23 @@ http {{
         listen {address};
         location / {{
             proxy_pass http://store;
-            proxy_http_version 1.1;
-            proxy_set_header Connection "";
-            proxy_request_buffering off;
+            {settings}
         }}
     }}
 }}
 """
+KEEP_ALIVE = 'proxy_http_version 1.1; proxy_set_header Connection ""; proxy_request_buffering off;'
 
 
 @contextlib.contextmanager
-def proxy(name, server_port, folder):
-    """Its port. Skips the test if the program is not installed."""
+def proxy(name, server_port, folder, settings=KEEP_ALIVE):
+    """Its port. `settings` are for nginx. Skips the test if the program is not installed."""
     with reserved_ports(1) as (port,):
         file = folder / f"{name}-{port}.conf"
         text, flags = {"haproxy": (HAPROXY, ["-db", "-f", file]), "nginx": (NGINX, ["-e", "stderr", "-c", file])}[name]
-        file.write_text(text.format(address=f"{HOST}:{port}", server=f"{HOST}:{server_port}", folder=folder))
+        file.write_text(
+            text.format(address=f"{HOST}:{port}", server=f"{HOST}:{server_port}", folder=folder, settings=settings)
+        )
         with subprocess.Popen([program(name), *flags]) as process:
             try:
                 eventually(lambda: _listens(port), f"port of {name}")

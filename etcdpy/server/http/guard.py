@@ -12,6 +12,10 @@ only names that no website can own: those without a dot, and those below `localh
 Origins (`--cors`): a list allows its websites and pages from this server. `*` allows all websites to read. They may
 write only with PUT and DELETE, for which browsers ask for permission first, and not if the browser says that the page
 is from another site.
+
+Behind a proxy that rewrites `Host`, only the browser knows that a page is from this server: `Sec-Fetch-Site:
+same-origin`. But that is also true of a page that has rebound its name to the proxy. So the name in `Origin` must pass
+the check that `Host` has escaped.
 """
 
 from __future__ import annotations
@@ -74,9 +78,17 @@ class Guard:
             return True
         if host and origin.partition("://")[2].lower() == host.lower():  # a page from this server
             return True
+        if site == "same-origin" and self._cannot_be_rebound(origin):
+            return True
         if site in _FOREIGN_SITES:
             return False
         return not origin or ("*" in self.origins and method != "POST")
+
+    def _cannot_be_rebound(self, origin: str) -> bool:
+        """With TLS, the proxy has shown a certificate for the name. Without, the strictest rule for hosts applies,
+        because the proxy may listen on loopback even if this member doesn't."""
+        scheme, _, host = origin.partition("://")
+        return scheme == "https" or (scheme == "http" and self.is_safe_host(host, on_loopback=True))
 
 
 def own_host_names(urls: Iterable[str]) -> frozenset[str]:
