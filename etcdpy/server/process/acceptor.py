@@ -15,12 +15,12 @@ from functools import partial
 from cluster.tls.contexts import MAX_REFUSED_LOGGED, ProtocolFactory, Tls
 from cluster.tls.refusals import RefusalLog
 from etcdpy.base.golang.url import Url
+from etcdpy.server.process.descriptor_limit import DescriptorLimit
 from etcdpy.server.process.descriptors import limit
 from etcdpy.server.process.handshake import Handshake
 from etcdpy.server.process.handshake_queue import HandshakeQueue
 from etcdpy.server.process.handshake_thread import HandshakeThread
 from etcdpy.server.process.listening import BACKLOG, Address, Listening, address_of, bind, other_wildcard
-from etcdpy.server.process.record import REFUSALS
 from etcdpy.server.process.silent import FirstByte, SilentConnections
 
 ACCEPTED_PER_TURN = 64
@@ -46,14 +46,19 @@ class Acceptor:
         self._ports: dict[tuple[Address, ProtocolFactory], _Port] = {}
         self._silent = SilentConnections(limit() // 4)
         self._thread = HandshakeThread()
+        self._limits: dict[ProtocolFactory, DescriptorLimit] = {}
 
-    async def listen(self, url: Url, protocol: ProtocolFactory, tls: Tls | None, descriptors: int) -> None:
+    async def listen(
+        self, url: Url, protocol: ProtocolFactory, tls: Tls | None, descriptors: int, reserve: int = 0
+    ) -> None:
         """`tls` is used for https only. URLs with the same address and protocol share a socket. `descriptors`:
-        connections whose descriptor is not below this limit are refused. Raises OSError if the address can't be had."""
+        connections whose descriptor is not below this limit are refused, except for a `reserve` of them, which all URLs
+        of the protocol share. Raises OSError if the address can't be had."""
         address = await address_of(url)
         port = self._ports.get((address, protocol))
         if port is None:
-            port = _Port(bind(address, self._reuse_port), protocol, descriptors, self._silent, self._thread)
+            shared = self._limits.setdefault(protocol, DescriptorLimit(descriptors, reserve))
+            port = _Port(bind(address, self._reuse_port), protocol, shared, self._silent, self._thread)
             self._ports[address, protocol] = port
         if url.is_tls:
             port.tls = tls
@@ -83,7 +88,7 @@ class _Port:
         self,
         bound: Listening,
         protocol: ProtocolFactory,
-        descriptors: int,
+        descriptors: DescriptorLimit,
         silent: SilentConnections,
         thread: HandshakeThread,
     ) -> None:
@@ -144,8 +149,7 @@ class _Port:
                 loop.remove_reader(self._listening)
                 loop.call_later(RETRY_SECONDS, self._accept_later)
                 return
-            if client.fileno() >= self._descriptors:
-                REFUSALS["files"] += 1
+            if not self._descriptors.admits(client.fileno()):
                 client.close()
                 continue
             client.setblocking(False)
@@ -161,7 +165,7 @@ class _Port:
             first_byte = client.recv(1, socket.MSG_PEEK)
         except BlockingIOError:
             loop.add_reader(client, self._peek, client)
-            self._silent.add(client, partial(_close_silent, client))
+            self._silent.add(client, partial(_close_silent, client), client.fileno())
         except OSError:  # the client left
             client.close()
         else:

@@ -1,4 +1,4 @@
-"""Raises the limit for file descriptors, and reserves some of them for files and peers.
+"""Raises the limit for file descriptors, and reserves some of them for files, peers and probes.
 
 Each client connection uses one descriptor. If clients took the last one, the log could not create its next file, and
 the member would have to stop.
@@ -34,6 +34,12 @@ def limit_for_clients() -> int:
 def limit_for_peers() -> int:
     """The limit for connections on the peer port. The remaining descriptors are for files."""
     return limit() - _reserved() // 2
+
+
+def reserve_for_probes() -> int:
+    """So many connections on the ports for metrics may be above the limit for clients. That leaves peers and files at
+    least half of their descriptors."""
+    return _reserved() // 4
 
 
 def _reserved() -> int:

@@ -7,11 +7,18 @@ To connect costs a client nothing, and uses one descriptor here. So a connection
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable
 from typing import cast
 
+from cluster.process.log_limit import LogLimit
 from cluster.tls.contexts import ProtocolFactory
+from etcdpy.base.moved import logger_name
+from etcdpy.server.process.descriptor_limit import DescriptorLimit, remote_host
+from etcdpy.server.process.limited_warnings import REPEAT_SECONDS
 from etcdpy.server.process.record import REFUSALS
+
+log = logging.getLogger(logger_name(__name__))
 
 SILENT_SECONDS = 60.0
 
@@ -21,14 +28,17 @@ class SilentConnections:
 
     def __init__(self, most: int) -> None:
         self._most, self._has_ended = most, False
-        self._waiting: dict[object, tuple[float, Callable[[], object]]] = {}
+        self._waiting: dict[object, tuple[float, Callable[[], object], int]] = {}
+        self._warnings = LogLimit(REPEAT_SECONDS)
         self._timer: asyncio.TimerHandle | None = None
 
-    def add(self, connection: object, close: Callable[[], object]) -> None:
-        """`close` is called when time or room is up, unless the connection is discarded before."""
+    def add(self, connection: object, close: Callable[[], object], descriptor: int = -1) -> None:
+        """`close` is called when time or room is up, unless the connection is discarded before. With its
+        `descriptor`, the log can name its client."""
         if len(self._waiting) >= self._most:
+            self._warn_of_oldest()
             self.close_oldest()
-        self._waiting[connection] = asyncio.get_running_loop().time() + SILENT_SECONDS, close
+        self._waiting[connection] = asyncio.get_running_loop().time() + SILENT_SECONDS, close, descriptor
         if self._has_ended:
             self.close_oldest()
         elif self._timer is None:
@@ -38,7 +48,7 @@ class SilentConnections:
         self._waiting.pop(connection, None)
 
     def close_oldest(self) -> None:
-        _, close = self._waiting.pop(next(iter(self._waiting)))
+        _, close, _ = self._waiting.pop(next(iter(self._waiting)))
         REFUSALS["silent"] += 1
         close()
 
@@ -50,11 +60,20 @@ class SilentConnections:
         while self._waiting:
             self.close_oldest()
 
+    def _warn_of_oldest(self) -> None:
+        if self._warnings.passes():
+            _, _, descriptor = next(iter(self._waiting.values()))
+            fields = {"remote": remote_host(descriptor), "limit": self._most, **self._warnings.take_skipped()}
+            log.warning(
+                "connection closed, because too many hold file descriptors and send nothing: check for a leak",
+                extra={"fields": fields},
+            )
+
     def _close_expired(self) -> None:
         loop = asyncio.get_running_loop()
         self._timer = None
         while self._waiting:
-            deadline, _ = next(iter(self._waiting.values()))
+            deadline, _, _ = next(iter(self._waiting.values()))
             if deadline > loop.time():
                 self._timer = loop.call_at(deadline, self._close_expired)
                 return
@@ -68,10 +87,10 @@ class FirstByte(asyncio.Protocol):
         self,
         protocol: ProtocolFactory,
         silent: SilentConnections,
-        descriptors: int,
+        descriptors: DescriptorLimit,
         refuses: Callable[[asyncio.Transport, bytes], bool] | None = None,
     ) -> None:
-        """A connection whose descriptor is not below `descriptors` is refused. `refuses` sees the first data, and may
+        """A connection that `descriptors` does not admit is refused. `refuses` sees the first data, and may
         send a refusal. Then the connection stays silent, and its data is dropped: if it were closed with unread data,
         the client would get a reset instead of the refusal."""
         self._refuses = refuses
@@ -83,10 +102,10 @@ class FirstByte(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's is no subclass of it
-        if transport.get_extra_info("socket").fileno() < self._descriptors:
-            self._silent.add(self, self._transport.abort)
+        descriptor = transport.get_extra_info("socket").fileno()
+        if self._descriptors.admits(descriptor):
+            self._silent.add(self, self._transport.abort, descriptor)
         else:
-            REFUSALS["files"] += 1
             self._transport.abort()
 
     def data_received(self, data: bytes) -> None:

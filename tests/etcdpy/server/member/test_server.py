@@ -154,9 +154,9 @@ def test_clients_and_metrics_leave_descriptors_for_peers(tmp_path: Path, monkeyp
     limits: dict[int, int] = {}
 
     class NotingAcceptor(Acceptor):
-        async def listen(self, url: Url, protocol: Any, tls: Any, descriptors: int) -> None:
+        async def listen(self, url: Url, protocol: Any, tls: Any, descriptors: int, reserve: int = 0) -> None:
             limits[url.port] = descriptors
-            await super().listen(url, protocol, tls, descriptors)
+            await super().listen(url, protocol, tls, descriptors, reserve)
 
     async def scenario(cluster: in_process.Cluster) -> None:
         config = cluster.members[0].config

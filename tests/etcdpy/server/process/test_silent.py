@@ -7,6 +7,7 @@ from unittest.mock import Mock, call
 
 import pytest
 
+from etcdpy.server.process.descriptor_limit import DescriptorLimit
 from etcdpy.server.process.silent import SILENT_SECONDS, FirstByte, SilentConnections
 from tests.support.simulated_time import in_simulated_time
 
@@ -32,7 +33,7 @@ def test_clients_that_have_left_take_no_room() -> None:
         silent, close = SilentConnections(2), Mock()
         silent.add("still there", close)
         for _ in range(3):
-            connection = FirstByte(asyncio.Protocol, silent, descriptors=100)
+            connection = FirstByte(asyncio.Protocol, silent, DescriptorLimit(100))
             connection.connection_made(Mock(get_extra_info={"socket": Mock(fileno=lambda: 5)}.get))
             connection.connection_lost(None)
         close.assert_not_called()
@@ -43,7 +44,7 @@ def test_clients_that_have_left_take_no_room() -> None:
 def test_the_next_protocol_gets_the_connection_with_its_first_bytes() -> None:
     async def scenario() -> None:
         protocol, transport = Mock(), Mock(get_extra_info={"socket": Mock(fileno=lambda: 5)}.get)
-        connection = FirstByte(lambda: protocol, SilentConnections(2), descriptors=100)
+        connection = FirstByte(lambda: protocol, SilentConnections(2), DescriptorLimit(100))
         connection.connection_made(transport)
         connection.data_received(b"GET")
         transport.set_protocol.assert_called_once_with(protocol)
@@ -66,7 +67,7 @@ def test_one_connection_more_than_the_limit_closes_the_oldest() -> None:
 def test_a_descriptor_must_be_below_the_limit(descriptor: int, is_refused: bool) -> None:
     async def scenario() -> None:
         transport = Mock(get_extra_info={"socket": Mock(fileno=lambda: descriptor)}.get)
-        FirstByte(asyncio.Protocol, SilentConnections(2), descriptors=100).connection_made(transport)
+        FirstByte(asyncio.Protocol, SilentConnections(2), DescriptorLimit(100)).connection_made(transport)
         assert transport.abort.called == is_refused
 
     in_simulated_time(scenario())
