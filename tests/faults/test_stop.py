@@ -96,14 +96,12 @@ def test_a_member_whose_disk_hangs_exits_at_the_deadline():
 
 
 def test_a_signal_ends_a_member_whose_event_loop_is_blocked(tmp_path):
-    """Its audit log is a pipe whose reader has stopped."""
-    os.mkfifo(pipe := tmp_path / "audit")
-    program = with_deadline(5)
-    with open(pipe, "r+b", buffering=0) as full, Cluster(1, program=program, flags=[f"--audit-log={pipe}"]) as cluster:
+    """Its first write waits in a system call, for a FIFO that nobody else opens."""
+    os.mkfifo(pipe := tmp_path / "pipe")
+    *python, code = with_deadline(5)
+    blocking = f"from etcdpy.server.process.audit_log import AuditLog\nAuditLog.add = lambda *_: open({str(pipe)!r})"
+    with Cluster(1, program=[*python, blocking + code], flags=[f"--audit-log={tmp_path / 'audit'}"]) as cluster:
         (member,) = cluster.members
-        os.set_blocking(full.fileno(), False)
-        while full.write(bytes(4096)):
-            pass
         with unanswered_write(member):
             member.send(signal.SIGTERM)
             assert member.wait() == 1

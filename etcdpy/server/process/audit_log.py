@@ -1,54 +1,133 @@
-"""Lists each change with its user (`--audit-log`), one JSON object per line."""
+"""Lists each change with its user (`--audit-log`), one JSON object per line.
+
+The reader of a pipe may stop, and that must stop neither reads nor probes. So a thread writes the lines, and only the
+response to a change waits for its line. When one has waited for `BLOCKED_SECONDS`, new changes are refused before they
+are executed. So the queue is bounded, and no line is dropped. An API takes three steps:
+
+    if audit.refuses_change(): respond with BLOCKED
+    execute the change, and call audit.add(...)
+    audit.when_written(respond)
+"""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import datetime
 import json
 import logging
-import os
-from functools import partial
-from io import TextIOWrapper
-from logging.handlers import WatchedFileHandler
+import queue
+from collections.abc import Callable
 from typing import Final
 
 from cluster.process.log_limit import LogLimit
+from etcdpy.base.daemon_threads import start_thread
 from etcdpy.base.moved import logger_name
+from etcdpy.server.process.audit_file import AuditFile
+from etcdpy.server.process.record import REFUSALS
 
 log = logging.getLogger(logger_name(__name__))
 
 WARNING_SECONDS: Final = 60.0
 """The time between two warnings about lines that can't be written."""
+BLOCKED_SECONDS: Final = 2.0
+MAX_QUEUED_BYTES: Final = 64 << 20
+CLOSE_SECONDS: Final = 0.5
 
 REFUSED: Final = "refused"
+BLOCKED: Final = "too many requests wait for the audit log: nothing was changed"
 
 
-class AuditLog(WatchedFileHandler):
-    """Only the owner can read the file. Other programs may rename or remove it, and then there is a new one."""
+class _Batch:
+    """Lines that are written together, and the responses that wait for them."""
+
+    def __init__(self) -> None:
+        self.lines = bytearray()
+        self.waiting: list[Callable[[], object]] = []
+
+
+class AuditLog:
+    """The thread writes one batch while the event loop fills the next."""
 
     def __init__(self, path: str) -> None:
         """Raises OSError."""
-        super().__init__(path)
+        self._file = AuditFile(path)
         self._warnings = LogLimit(WARNING_SECONDS)
+        self._next = _Batch()
+        self._timer: asyncio.TimerHandle | None = None  # set while the thread has a batch
+        self._is_blocked = False
+        self._batches: queue.SimpleQueue[tuple[_Batch, asyncio.AbstractEventLoop | None]] = queue.SimpleQueue()
+        self._thread = start_thread("audit", self._write_batches)
+
+    def refuses_change(self) -> bool:
+        """Whether a new change must be refused. Counts the refusal."""
+        refuses = self._is_blocked or len(self._next.lines) > MAX_QUEUED_BYTES
+        REFUSALS["audit"] += refuses
+        return refuses
 
     def add(self, user: str, address: str, action: str, key: str, index: int) -> None:
         """`action` is `REFUSED` if the user had no permission. `index` is the store's index after the change."""
         moment = datetime.datetime.now(datetime.UTC).replace(tzinfo=None).isoformat(timespec="milliseconds") + "Z"
         fields = {"time": moment, "user": user, "address": address, "action": action, "key": key, "index": index}
-        record = logging.makeLogRecord({"msg": json.dumps(fields)})
-        try:
-            self.emit(record)
-        except OSError:  # `emit` handles errors of writing, but not those of opening a new file
-            self.handleError(record)
+        self._next.lines += f"{json.dumps(fields)}\n".encode()
 
-    def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - the name of logging
-        """Clients are still served, for example while the disk is full."""
-        if self._warnings.passes():
-            log.exception("a line is missing in the audit log")
+    def when_written(self, respond: Callable[[], object]) -> None:
+        """Writes the added lines, and then calls `respond`. Also after an error: a full disk stops no client."""
+        self._next.waiting.append(respond)
+        if self._timer is None:
+            self._begin_batch()
+
+    async def written(self) -> None:
+        """`when_written` for a task."""
+        is_written = asyncio.Event()
+        self.when_written(is_written.set)
+        await is_written.wait()
 
     def close(self) -> None:
-        with contextlib.suppress(OSError):  # lines that could not be written before
-            super().close()
+        """Waits for the last lines, but no longer than CLOSE_SECONDS."""
+        last, self._next = self._next, _Batch()
+        self._batches.put((last, None))
+        self._thread.join(CLOSE_SECONDS)
+        if self._thread.is_alive():
+            log.error("lines of unacknowledged changes are missing in the audit log, which is still blocked")
 
-    def _open(self) -> TextIOWrapper:
-        return open(self.baseFilename, "a", opener=partial(os.open, mode=0o600))
+    def _begin_batch(self) -> None:
+        loop = asyncio.get_running_loop()
+        batch, self._next = self._next, _Batch()
+        self._timer = loop.call_later(BLOCKED_SECONDS, self._block)
+        self._batches.put((batch, loop))
+
+    def _block(self) -> None:
+        self._is_blocked = True
+        log.warning(
+            "the audit log is blocked, so changes are refused: check the program that reads it, or its disk",
+            extra={"fields": {"path": self._file.path}},
+        )
+
+    def _end_batch(self, batch: _Batch) -> None:
+        assert self._timer is not None
+        self._timer.cancel()
+        if self._is_blocked:
+            log.info("the audit log is written again, and changes are accepted")
+        self._timer, self._is_blocked = None, False
+        for respond in batch.waiting:
+            asyncio.get_running_loop().call_soon(respond)
+        batch.waiting.clear()  # the thread keeps the batch until it gets the next one
+        if self._next.waiting:
+            self._begin_batch()
+
+    def _write_batches(self) -> None:
+        """Runs in the thread. The last batch comes without an event loop."""
+        while True:
+            batch, loop = self._batches.get()
+            try:
+                if batch.lines:
+                    self._file.write(bytes(batch.lines))
+            except OSError:
+                if self._warnings.passes():
+                    log.exception("a line is missing in the audit log")
+            if loop is None:
+                self._file.close()
+                return
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(self._end_batch, batch)

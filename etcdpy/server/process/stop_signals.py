@@ -1,6 +1,6 @@
 """Receives SIGTERM and SIGINT also while the event loop is blocked.
 
-A handler of the loop would never run while, for example, a write to the audit log waits for the reader of a pipe. One
+A handler of the loop would never run while, for example, a system call waits for a network file system. One
 of the interpreter runs between any two instructions, and interrupts such a system call.
 """
 

@@ -12,11 +12,11 @@ from etcdpy.server.cluster_service import ClusterService
 from etcdpy.server.config.config import Config
 from etcdpy.server.http.app import Route
 from etcdpy.server.http.request import Handler, Request
-from etcdpy.server.http.responses import Response
+from etcdpy.server.http.responses import Response, message_response
 from etcdpy.server.http.stream import Stream
 from etcdpy.server.login.passwords import Busy, Passwords
 from etcdpy.server.login.policy import Policy
-from etcdpy.server.process.audit_log import REFUSED, AuditLog
+from etcdpy.server.process.audit_log import BLOCKED, REFUSED, AuditLog
 from etcdpy.server.quota import Quota
 from etcdpy.server.v2.api.auth import Auth
 from etcdpy.server.v2.api.counters import RequestCounters
@@ -85,13 +85,17 @@ class V2Api:
             return handler
 
         async def handle(request: Request) -> Response | Stream:
+            changes = request.method not in ("GET", "HEAD")
+            if changes and audit.refuses_change():
+                return message_response(503, BLOCKED)
             answer = await handler(request)
-            if request.method not in ("GET", "HEAD") and isinstance(answer, Response):
+            if changes and isinstance(answer, Response):
                 user = None
                 with suppress(Busy):
                     user = await self.access_control.user_of(request.credentials)
                 action = request.method if answer.status < 400 else REFUSED
                 audit.add(user or "", request.address, action, request.path, self._store.index)
+                await audit.written()
             return answer
 
         def shielded(request: Request) -> Awaitable[Response | Stream]:

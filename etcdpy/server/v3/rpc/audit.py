@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from etcdpy.base.protocol import methods
 from etcdpy.base.protocol.methods import Method
-from etcdpy.server.process.audit_log import REFUSED, AuditLog
+from etcdpy.server.process.audit_log import BLOCKED, REFUSED, AuditLog
 from etcdpy.server.v3.commands import DeleteRange, Put, Txn
 from etcdpy.server.v3.errors import (
     EMPTY_USER,
@@ -15,8 +15,11 @@ from etcdpy.server.v3.errors import (
     RESOURCE_EXHAUSTED,
     UNAUTHENTICATED,
     UNAVAILABLE,
+    ErrorKind,
     RequestError,
 )
+
+AUDIT_BLOCKED: Final = ErrorKind(UNAVAILABLE, f"etcdserver: {BLOCKED}")
 
 _SUBJECTS: Final = ("key", "user", "name", "role", "ID", "targetID")
 """The first of these fields in a request names the thing that it changes."""
@@ -26,23 +29,30 @@ class Audit:
     """A `request` is the fields of a message, or a command for keys. The same holds for a `response` and results."""
 
     def __init__(self, log: AuditLog) -> None:
-        self._log = log
+        self.log = log
 
-    def changed(self, method: Method, request: Any, response: Any, user: str, address: str) -> None:
+    def add(self, method: Method, request: Any, result: Any, user: str, address: str) -> None:
+        """`result` is the response or a RequestError."""
+        if isinstance(result, RequestError):
+            self._failed(method, request, result, user, address)
+        else:
+            self._changed(method, request, result, user, address)
+
+    def _changed(self, method: Method, request: Any, response: Any, user: str, address: str) -> None:
         if isinstance(request, dict):
             revision = response.get("header", {}).get("revision", 0)
             subject = _subject(request) or _subject(response.get("member", response))
-            self._log.add(user, address, _action(method), subject, revision)
+            self.log.add(user, address, _action(method), subject, revision)
         else:
             for inner, write in _writes(request, response):
-                self._log.add(user, address, _action(inner), _subject(write), response.revision)
+                self.log.add(user, address, _action(inner), _subject(write), response.revision)
 
-    def failed(self, method: Method, request: Any, error: RequestError, user: str, address: str) -> None:
+    def _failed(self, method: Method, request: Any, error: RequestError, user: str, address: str) -> None:
         """There is a line for a refusal, and for a change that may have happened."""
         if error.kind == EMPTY_USER or error.kind.code in (PERMISSION_DENIED, UNAUTHENTICATED):
-            self._log.add(user, address, REFUSED, _subject(request), 0)
+            self.log.add(user, address, REFUSED, _subject(request), 0)
         elif error.kind.code in (UNAVAILABLE, RESOURCE_EXHAUSTED):
-            self._log.add(user, address, _action(method), _subject(request), 0)
+            self.log.add(user, address, _action(method), _subject(request), 0)
 
 
 def _action(method: Method) -> str:

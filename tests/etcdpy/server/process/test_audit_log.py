@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 import re
@@ -35,6 +36,7 @@ def test_a_removed_directory_costs_only_the_lines_until_it_is_back(
     with contextlib.closing(AuditLog(str(path))) as audit:
         shutil.rmtree(path.parent)
         audit.add("root", "1.1.1.1", "set", "/a", 1)
+        asyncio.run(audit.written())
         path.parent.mkdir()
         audit.add("root", "1.1.1.1", "set", "/a", 2)
     assert json.loads(path.read_text())["index"] == 2
