@@ -16,6 +16,7 @@ from typing import Final
 
 _FULL_FSYNC: Final[int | None] = getattr(fcntl, "F_FULLFSYNC", None)
 _ALL_USER_IDS: Final = [b"0", b"0", b"4294967295"]  # the `uid_map` outside of user namespaces
+_REMOTE_FILE_SYSTEMS: Final = (b"fuse", b"nfs", b"cifs", b"smb", b"9p", b"virtiofs", b"ceph", b"lustre", b"afs")
 
 FDATASYNC_IS_DURABLE: Final = _FULL_FSYNC is None and hasattr(os, "fdatasync")
 """False on macOS. There, a library that syncs for us, such as caio, leaves the data in the drive's cache."""
@@ -70,6 +71,18 @@ def _has_user_ids_of_host() -> bool:
             return ids.read().split() == _ALL_USER_IDS
     except OSError:
         return False
+
+
+def is_on_remote_file_system(path: str) -> bool:
+    """Whether another program or machine serves the file, and so can block each access. Only Linux tells."""
+    try:
+        device = os.stat(path).st_dev
+        number = b"%d:%d" % (os.major(device), os.minor(device))
+        with open("/proc/self/mountinfo", "rb") as mounts:
+            kinds = [line.partition(b" - ")[2] for line in mounts if line.split()[2] == number]
+    except OSError:
+        return False
+    return any(kind.startswith(_REMOTE_FILE_SYSTEMS) for kind in kinds)
 
 
 def wait_for_exit(pid: int) -> None:

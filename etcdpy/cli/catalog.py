@@ -10,6 +10,7 @@ import click
 
 from etcdpy.cli.clients import async_client_of
 from etcdpy.cli.connecting import connects, print_warnings
+from etcdpy.cli.daemon_output import say
 from etcdpy.cli.dns import domain, prefix
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.serving import collect_garbage, listening, metrics_listen, monitored, until_stopped
@@ -71,5 +72,5 @@ async def serve_catalog(etcd: AsyncClient, listen: Sequence[Listen], prefixes: S
         ]
 
     async with listening(api.application(), listen), monitor(metrics, loader.why_not_ready):
-        click.echo(f"etcdpyctl: serving the catalog at {', '.join(map(str, listen))}", err=True)
+        say(f"etcdpyctl: serving the catalog at {', '.join(map(str, listen))}")
         await asyncio.gather(collect_garbage(loader), loader.follow(etcd))

@@ -68,5 +68,7 @@ def connects(command: Callable[..., None], *, taken: Sequence[str] = (), serves:
 
 def print_warnings() -> None:
     """Without those of the client: the command itself says when it has lost the store."""
-    logging.basicConfig(format="etcdpyctl: %(message)s")
+    from etcdpy.cli.daemon_output import start_logging  # short commands need none of its imports
+
+    start_logging("etcdpyctl: %(message)s")
     logging.getLogger("etcdpy.client").setLevel(logging.ERROR)

@@ -13,6 +13,7 @@ import click
 
 from etcdpy.cli.clients import async_client_of
 from etcdpy.cli.connecting import connects, print_warnings
+from etcdpy.cli.daemon_output import say
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.parameter_type import ParamType
 from etcdpy.cli.serving import collect_garbage, metrics_listen, monitored, until_stopped
@@ -188,6 +189,6 @@ async def serve_dns(
         ]
 
     async with monitor(metrics, loader.why_not_ready):
-        click.echo(f"etcdpyctl: answering queries for {domain} at {', '.join(map(str, settings.listen))}", err=True)
+        say(f"etcdpyctl: answering queries for {domain} at {', '.join(map(str, settings.listen))}")
         others = [work(server) for work in beside]
         await asyncio.gather(collect_garbage(loader), loader.follow(etcd), correct_own_address(), *others)

@@ -11,6 +11,7 @@ import click
 
 from etcdpy.cli.clients import async_client_of
 from etcdpy.cli.connecting import connects
+from etcdpy.cli.daemon_output import say
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.mirror.accounts import ROOT
 from etcdpy.mirror.cut_over import Outcome
@@ -60,7 +61,7 @@ def mirror(target: Target, source: str, destination: str, hidden: tuple[str, ...
     except asyncio.CancelledError:
         raise click.ClickException("interrupted during the first copy. The same command resumes it") from None
     for warning in filter(None, (*outcome.warnings, outcome.left_behind)):
-        _log(f"Warning: {warning}")
+        click.echo(f"Warning: {warning}", err=True)
     for line in outcome.differences[:MOST_LINES]:
         click.echo(line)
     if outcome.differences:
@@ -76,7 +77,7 @@ async def _run(
     """Runs the mirror until its cut-over."""
     from_, to = target._replace(timeout=READ_SECONDS).at(source), target.at(destination)
     async with async_client_of(from_) as reader, async_client_of(await _with_password(to, passwords_file)) as writer:
-        mirror = Mirror(reader, writer, hidden=hidden, passwords_file=passwords_file, log=_log)
+        mirror = Mirror(reader, writer, hidden=hidden, passwords_file=passwords_file, log=say)
         running = asyncio.create_task(mirror.run())
         for number in (signal.SIGINT, signal.SIGTERM):
             asyncio.get_running_loop().add_signal_handler(number, _interrupt, mirror, running)
@@ -98,7 +99,3 @@ async def _with_password(target: Target, passwords_file: Path | None) -> Target:
         is_protected = await client.auth.enabled()
     password = read_passwords(passwords_file, [ROOT]).get(ROOT)
     return target._replace(user=ROOT, password=password) if is_protected and password else target
-
-
-def _log(text: str) -> None:
-    click.echo(text, err=True)

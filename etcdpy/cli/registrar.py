@@ -16,6 +16,7 @@ import click
 from etcdpy.base.golang.flags import FlagError, HelpRequested, flags_first, parse_flags
 from etcdpy.cli.clients import async_client_of
 from etcdpy.cli.connecting import connects
+from etcdpy.cli.daemon_output import start_logging
 from etcdpy.cli.etcdctl.command import Flag, take_flags
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.flags import in_spelling_of_click
@@ -188,7 +189,7 @@ def registrar(
     rules = Rules(socket.gethostname(), ip, bool(ip), internal, explicit, tags, label, attributes, prefixes)
     v3 = v3_settings(Formats(registry.format, registry.v3_formats), registry.prefix, domain, ttl, ttl_refresh)
     layout = Layout(registry.prefix, registry.format or Format.REGISTRATOR, ttl or None, ttl_refresh, v3)
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
+    start_logging("%(asctime)s %(message)s", logging.INFO)
     for name in filter(looks_secret, sorted(attributes)):
         log.warning("--publish-attribute %s has no effect: the name looks like a secret. Use a label for it.", name)
 

@@ -23,6 +23,7 @@ import warnings
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from etcdpy.base.daemon_threads import start_thread
 from etcdpy.base.moved import logger_name, new_path
 
 STDERR = 2
@@ -131,16 +132,24 @@ class ThreadHandler(logging.Handler):
         super().__init__()
         self._descriptor = descriptor
         self._capacity_lines = capacity_lines
-        self._lines: queue.SimpleQueue[str | None] = queue.SimpleQueue()
-        self._dropped = 0  # all dropped lines; only `emit` changes it
-        self._thread = threading.Thread(target=self._write_all, name="log", daemon=True)
-        self._thread.start()
+        self._lines: queue.SimpleQueue[str | threading.Event | None] = queue.SimpleQueue()
+        self._dropped = 0  # all dropped lines; only `add_line` changes it
+        self._thread = start_thread("log", self._write_all)
 
     def emit(self, record: logging.LogRecord) -> None:
+        self.add_line(self._format(record))
+
+    def add_line(self, line: str) -> None:
         if self._lines.qsize() >= self._capacity_lines:
             self._dropped += 1
         else:
-            self._lines.put(self._format(record))
+            self._lines.put(line)
+
+    def wait_until_written(self) -> None:
+        """Waits for the lines so far, but no longer than FLUSH_SECONDS."""
+        is_written = threading.Event()
+        self._lines.put(is_written)
+        is_written.wait(FLUSH_SECONDS)
 
     def _format(self, record: logging.LogRecord) -> str:
         """A mistake in a log call must not stop the code that called it, so an error is logged instead."""
@@ -158,7 +167,10 @@ class ThreadHandler(logging.Handler):
 
     def _write_all(self) -> None:
         reported = 0  # the dropped lines that the log has mentioned
-        for line in iter(self._lines.get, None):
+        while (line := self._lines.get()) is not None:
+            if isinstance(line, threading.Event):
+                line.set()
+                continue
             self._write(line)
             if count := self._dropped - reported:
                 reported += count

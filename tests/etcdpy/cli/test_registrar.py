@@ -158,7 +158,9 @@ def test_the_uri_names_the_cluster_and_certificates_mean_https(made: Any, tmp_pa
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_a_signal_ends_it_without_an_error_and_its_entries_go(made: Any, number: int) -> None:
+def test_a_signal_ends_it_without_an_error_and_its_entries_go(
+    capfd: pytest.CaptureFixture[str], made: Any, number: int
+) -> None:
     async def run(*_: object, **__: object) -> None:
         assert signal.getsignal(number) != signal.SIG_DFL
         signal.raise_signal(number)
@@ -169,7 +171,7 @@ def test_a_signal_ends_it_without_an_error_and_its_entries_go(made: Any, number:
     with patch("etcdpy.cli.registrar.logging", logging), patch.object(logging.root, "handlers", []):
         ended = CliRunner().invoke(registrar, [URI])
     logging.root.setLevel(level)
-    assert (ended.exit_code, bool(re.fullmatch(r"[-\d]+ [\d:,]+ stopping\n", ended.stderr))) == (0, True)
+    assert (ended.exit_code, bool(re.fullmatch(r"[-\d]+ [\d:,]+ stopping\n", capfd.readouterr().err))) == (0, True)
     made.return_value.close.assert_awaited_once()
 
 

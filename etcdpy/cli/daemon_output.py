@@ -1,0 +1,33 @@
+"""The output of commands that run until they are stopped, such as `dns` and `agent run`.
+
+If the reader of their stderr stops, as Docker's does while its log server is down, a direct write would stop DNS and
+let all registrations expire. So they write as a member does: in a thread, which drops lines when too many wait.
+"""
+
+from __future__ import annotations
+
+import logging
+from functools import cache
+
+import click
+
+from etcdpy.server.process.logs import STREAMS, ThreadHandler
+
+
+def start_logging(line_format: str, level: int = logging.WARNING) -> None:
+    """Like `logging.basicConfig`, for stderr."""
+    if not logging.getLogger().handlers:
+        logging.basicConfig(level=level, format=line_format, handlers=[_handler("stderr")])
+
+
+def say(text: str, stream: str = "stderr") -> None:
+    """Prints a line as it is, in order with those of the log."""
+    _handler(stream).add_line(text)
+
+
+@cache
+def _handler(stream: str) -> ThreadHandler:
+    handler = ThreadHandler(STREAMS[stream])
+    if context := click.get_current_context(silent=True):  # so that the command's error is its last line
+        context.call_on_close(handler.wait_until_written)
+    return handler
