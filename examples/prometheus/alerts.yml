@@ -225,6 +225,25 @@ groups:
           summary: A member's disk is almost full. With a full disk, it refuses writes.
           description: 'Cluster "{{ $labels.job }}": {{ $labels.instance }} has {{ $value | humanize1024 }}B left.'
 
+      - alert: etcdpyDataCorrupt
+        expr: max without (instance) (etcd_debugging_server_alarms{job=~".*etcd.*", alarm_type="CORRUPT"}) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: The members have different data. The cluster refuses v3 writes.
+          description: 'Cluster "{{ $labels.job }}": the alarm CORRUPT is raised for member {{ $labels.server_id }}.'
+
+      # `increase` misses what a member finds between its start and the first scrape.
+      - alert: etcdpyDamagedFiles
+        expr: >-
+          increase(etcdpy_damaged_files_total{job=~".*etcd.*"}[1h]) > 0
+          or (etcdpy_damaged_files_total{job=~".*etcd.*"} > 0 and time() - process_start_time_seconds < 3600)
+        labels:
+          severity: warning
+        annotations:
+          summary: A member has found a data file corrupt or deleted in the last hour. Its disk may be failing.
+          description: 'Cluster "{{ $labels.job }}": the log of {{ $labels.instance }} names the file.'
+
       # Scrape `etcdpyctl snapshot follow --metrics-listen` as the job `backup`: with `etcd` in it, it counts as a cluster.
       - alert: etcdpyBackupBehind
         expr: etcdpy_backup_lag_seconds > 60 or up{job="backup"} == 0

@@ -2,89 +2,27 @@
 
 from __future__ import annotations
 
-import http.client
 import json
 import re
-import shutil
 import subprocess
 from collections.abc import Iterator
-from contextlib import closing
 from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple
-from urllib.parse import urlencode
+from typing import NamedTuple
 
 import pytest
 import yaml
 
-from etcdpy.testing.process import Process
-from tests.support.cluster import HOST, Cluster, eventually, reserved_ports
-from tests.support.documentation import ROOT, examples
+from tests.support.cluster import Cluster, eventually
+from tests.support.documentation import ROOT
+from tests.support.prometheus import ALERTS, EXAMPLES, PAGE, Prometheus, needs_prometheus, scraping
 from tests.support.v3 import call
 
-EXAMPLES = ROOT / "examples"
-PAGE = "docs/operations.md"
-ALERTS = EXAMPLES / "prometheus" / "alerts.yml"
 DASHBOARD = EXAMPLES / "grafana" / "etcdpy.json"
 VARIABLES = {"$job": "etcd", "$__rate_interval": "1m"}
 """Grafana replaces them."""
 
 LOST_MEMBERS = {"etcdMembersDown", "etcdInsufficientMembers", "etcdNoLeader"}
-
-needs_prometheus = pytest.mark.skipif(not shutil.which("promtool"), reason="needs Debian's package prometheus")
-
-
-class Prometheus(Process):
-    """Scrapes the cluster every second, with the configuration in `examples/prometheus`. Its alerts fire without a
-    delay."""
-
-    def __init__(self, directory: Path, port: int, cluster: Cluster) -> None:
-        super().__init__("prometheus", directory)
-        self._port = port
-        config = (EXAMPLES / "prometheus" / "prometheus.yml").read_text().replace("15s", "1s")
-        assert cluster.ca is not None
-        config = config.replace("../../pki/ca.pem", str(cluster.ca))
-        for usual, member in zip((2379, 22379, 32379), cluster.members, strict=True):
-            config = config.replace(f'"{HOST}:{usual}"', f'"{HOST}:{member.port}"')
-        config = config.replace(f'"{HOST}:9101"', "")
-        (directory / "prometheus.yml").write_text(config)
-        (directory / "alerts.yml").write_text(re.sub(r"\bfor: \d+m", "for: 0s", ALERTS.read_text()))
-        (example,) = examples(PAGE, "sh", chapter="Monitoring")
-        example = example.replace("/tmp/prometheus", "DATA").replace("examples/prometheus", str(directory))
-        self.command = [*example.replace("DATA", f"{directory}/data").split(), f"--web.listen-address={HOST}:{port}"]
-
-    def query(self, expression: str) -> list[Any]:
-        """The series that have a value now."""
-        found: list[Any] = self._ask(f"query?{urlencode({'query': expression})}")["result"]
-        return found
-
-    def has_data(self, expression: str) -> bool:
-        return bool(self.query(expression))
-
-    def fires(self, *names: str) -> bool:
-        """Whether exactly these alerts about lost members fire. A busy machine can cause others."""
-        firing = {alert["labels"]["alertname"] for alert in self._ask("alerts")["alerts"]}
-        return firing & LOST_MEMBERS == set(names)
-
-    def _ask(self, path: str) -> Any:
-        """Raises OSError while it is starting."""
-        with closing(http.client.HTTPConnection(HOST, self._port, timeout=10)) as connection:
-            connection.request("GET", f"/api/v1/{path}")
-            response = connection.getresponse()
-            if response.status == 503:
-                raise OSError("Prometheus is not ready")
-            answer = json.load(response)
-        assert answer["status"] == "success", answer
-        return answer["data"]
-
-    @property
-    def is_ready(self) -> bool:
-        """Whether it has scraped all members."""
-        assert self.is_running, self.log_text
-        try:
-            return len(self.query("etcd_server_has_leader")) == 3
-        except OSError:
-            return False
 
 
 @pytest.fixture(scope="module")
@@ -94,15 +32,9 @@ def cluster() -> Iterator[Cluster]:
 
 
 @pytest.fixture(scope="module")
-def prometheus(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]:
-    with reserved_ports(1) as (port,):
-        prometheus = Prometheus(tmp_path_factory.mktemp("prometheus"), port, cluster)
-        prometheus.start()
-        try:
-            eventually(lambda: prometheus.is_ready, "scrape of all members")
-            yield prometheus
-        finally:
-            prometheus.kill()
+def prometheus(cluster: Cluster) -> Iterator[Prometheus]:
+    with scraping(cluster) as prometheus:
+        yield prometheus
 
 
 @needs_prometheus
@@ -183,6 +115,11 @@ CASES = [
     Case("etcdpyBackupBehind", {'etcdpy_backup_lag_seconds{job="backup",instance="a"}': "61x60"}),
     Case("etcdpyBackupBehind", {'up{job="backup",instance="a"}': "0x60"}),
     Case("etcdpyDiskAlmostFull", gauge("etcdpy_disk_free_bytes", "1000000x60"), "critical"),
+    Case("etcdpyDataCorrupt", gauge("etcd_debugging_server_alarms", "1x60", ',alarm_type="CORRUPT"'), "critical"),
+    Case("etcdpyDamagedFiles", gauge("etcdpy_damaged_files_total", "0x30 1x30")),
+    Case(
+        "etcdpyDamagedFiles", gauge("etcdpy_damaged_files_total", "1x60") | gauge("process_start_time_seconds", "9x60")
+    ),
     Case("etcdpyRegistrarNotReady", {'etcdpy_registrar_ready{job="registrar",instance="a"}': "1 0x60"}, "critical"),
     Case(
         "etcdpyRegistrarDown",
@@ -243,12 +180,27 @@ def test_the_documentation_names_all_alerts_and_only_real_metrics(cluster: Clust
     assert explained == {case.alert for case in CASES}
 
 
+def test_a_test_causes_the_situation_of_each_alert() -> None:
+    tests = Path(__file__).read_text() + (ROOT / "tests" / "faults" / "test_alerts.py").read_text()
+    expected = re.findall(r'"(etcd\w+)"', "".join(re.findall(r"\.expect\(([^)]*)", tests)))
+    assert {*expected, *LOST_MEMBERS} == {case.alert for case in CASES}
+
+
+@needs_prometheus
+def test_alerts_fire_for_a_deleted_file_and_the_alarm_corrupt(cluster: Cluster, prometheus: Prometheus) -> None:
+    assert not prometheus.firing() & {"etcdpyDamagedFiles", "etcdpyDataCorrupt"}
+    max(cluster.leader.data_dir.glob("member/wal/*.wal")).unlink()
+    call(cluster.leader, "maintenance/alarm", {"action": "ACTIVATE", "memberID": 1, "alarm": "CORRUPT"})
+    prometheus.expect("etcdpyDamagedFiles", "etcdpyDataCorrupt")
+    call(cluster.leader, "maintenance/alarm", {"action": "DEACTIVATE", "memberID": 1, "alarm": "CORRUPT"})
+
+
 @needs_prometheus
 def test_the_right_alerts_fire_when_members_are_killed(cluster: Cluster, prometheus: Prometheus) -> None:
     """The last test with this cluster."""
     first, second = cluster.followers
-    eventually(prometheus.fires, "end of all alerts")
+    eventually(lambda: not prometheus.firing() & LOST_MEMBERS, "end of all alerts")
     first.kill()
-    eventually(partial(prometheus.fires, "etcdMembersDown"), "alert about a killed member")
+    eventually(lambda: prometheus.firing() & LOST_MEMBERS == {"etcdMembersDown"}, "alert about a killed member")
     second.kill()
-    eventually(partial(prometheus.fires, *LOST_MEMBERS), "alerts about a lost majority")
+    prometheus.expect(*LOST_MEMBERS)
