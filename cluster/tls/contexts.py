@@ -41,6 +41,7 @@ from cluster.tls.refusals import RefusalLog
 from cluster.tls.revocations import Revocations
 from cluster.tls.session_cache import disable_session_cache
 from cluster.tls.takeover import ServerContext
+from cluster.tls.watched_files import WatchedFiles
 
 HANDSHAKE_SECONDS = 10.0
 SHUTDOWN_SECONDS = 5.0
@@ -191,7 +192,7 @@ class Tls:
         """`wall` gives seconds since the Unix epoch. Raises TlsError."""
         self.config = config
         self._wall = wall
-        self._seen = _signatures(config.files)
+        self._files = WatchedFiles(config.files)
         self._loaded = load(config)
         self.refusals = RefusalLog(MAX_REFUSED_LOGGED)
         self.last_check: Callable[[asyncio.Transport], str | None] = lambda _: None
@@ -220,11 +221,13 @@ class Tls:
 
     def refresh(self) -> None:
         """Reloads the files if they have changed. If they are invalid, it logs a warning and keeps the old ones."""
-        signatures = _signatures(self.config.files)
-        if signatures == self._seen:
-            return
-        self._seen = signatures
+        self._files.if_changed(self._reload)
+
+    def _reload(self) -> None:
         try:
+            for path in self.config.files:
+                if os.path.exists(path) and not os.path.isfile(path):  # opening a FIFO would wait for its writer
+                    raise TlsError(f"cannot use {path}: not a regular file")
             loaded = load(self.config)
         except TlsError as error:
             log.warning(
@@ -311,16 +314,3 @@ class _Guard(asyncio.Protocol):
         protocol = self._protocol()
         transport.set_protocol(protocol)
         protocol.connection_made(transport)
-
-
-def _signatures(paths: Iterable[str]) -> tuple[tuple[int, ...], ...]:
-    return tuple(map(_signature, paths))
-
-
-def _signature(path: str) -> tuple[int, ...]:
-    """A value that changes when the file is replaced or written. Empty if there is no file."""
-    try:
-        found = os.stat(path)
-    except OSError:
-        return ()
-    return found.st_dev, found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns

@@ -39,6 +39,7 @@ from etcdpy.base.golang.duration import parse_duration
 from etcdpy.base.pki.certificates import PkiError
 from etcdpy.base.pki.files import PairFiles, read_pair
 from etcdpy.cli.catalog import serve_catalog
+from etcdpy.cli.daemon_output import say, start_logging
 from etcdpy.cli.dns import Settings, serve_dns
 from etcdpy.cli.etcdctl.program import AGENT_DIRECTORY
 from etcdpy.cli.service.flags import read_address
@@ -221,7 +222,7 @@ def run(
     token = token or (os.environ.get("ETCDPY_TOKEN") if flags["join"] else None)
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # its memory has keys
     descriptors.raise_limit()
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s agent: %(message)s")
+    start_logging("%(asctime)s agent: %(message)s", logging.INFO)
     for name in ("etcdpy.client", "etcdpy.registry.loading"):  # the agent says once that it has lost the cluster
         logging.getLogger(name).setLevel(logging.ERROR)
     try:
@@ -229,6 +230,7 @@ def run(
             options = Options(token=Token.parse(token) if token else None, **flags)
             asyncio.run(until_stopped(_run(directory, options, Servers(dns_listen, catalog_listen, metrics_listen))))
     except Restart:
+        logging.shutdown()  # writes the last lines
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
 
 
@@ -238,7 +240,7 @@ async def _run(directory: Directory, options: Options, servers: Servers) -> None
         raise AgentError(extras.advice("a host with a member", "server", ModuleNotFoundError(name=missing[0])))
     with directory.locked():
         state = await start(directory, options, servers.ports_at)
-        parts, docker = Parts(), DockerDns(directory, state.local, servers.dns, click.echo)
+        parts, docker = Parts(), DockerDns(directory, state.local, servers.dns, partial(say, stream="stdout"))
         services = (partial(servers.serve_dns, docker, parts.add), partial(servers.serve_catalog, parts.add))
         async with monitored(Listen(*servers.metrics) if servers.metrics else None, parts.metrics, parts.why_not_ready):
             await run_agent(directory, state, options, services, parts.add, docker)

@@ -11,6 +11,7 @@ from itertools import groupby
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from etcdpy.cli.daemon_output import say
 from etcdpy.cli.etcdctl.command import Failure, Options
 from etcdpy.cli.etcdctl.connection import Connection
 from etcdpy.cli.etcdctl.output import table
@@ -57,8 +58,7 @@ def _keep(text: str = "168h") -> int:
 
 def _log_line(text: str) -> None:
     erase = "\r\033[K" if sys.stderr.isatty() else ""
-    with suppress(OSError):  # it may go to the disk that is full
-        os.write(sys.stderr.fileno(), os.fsencode(f"{erase}{show(now())} {text}\n"))
+    say(f"{erase}{show(now())} {text}")
 
 
 def _serve_metrics(address: str, follower: Follower) -> None:

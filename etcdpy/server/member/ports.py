@@ -129,6 +129,7 @@ def open_ports(
         serves_v2=config.enable_v2,
     )
     sources.slow_applies = lambda: v2.requests.slow.count + v3.metrics.count_slow()
+    sources.failed_writes = lambda: v2.requests.failed_writes + v3.dispatch.counters.failed_writes
     connections = PeerMetrics(cluster, peers.stats, sources.probes)
     metrics = Scrapes(
         v2.metrics,

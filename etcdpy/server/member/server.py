@@ -58,7 +58,7 @@ from etcdpy.server.monitoring.expiry import CertificateExpiry
 from etcdpy.server.monitoring.health_socket import serve_health
 from etcdpy.server.monitoring.sources import Sources
 from etcdpy.server.process.acceptor import Acceptor
-from etcdpy.server.process.descriptors import limit_for_clients, limit_for_peers
+from etcdpy.server.process.descriptors import limit_for_clients, limit_for_peers, reserve_for_probes
 from etcdpy.server.process.garbage import GarbageCollection
 from etcdpy.server.process.memory import FREE_BYTES
 from etcdpy.server.process.scheduler import Share
@@ -286,7 +286,9 @@ class Server:
             await self._acceptor.listen(url, protocol, self._tls.clients, limit_for_clients())
             log.info("listening for clients", extra={"fields": {"url": str(url)}})
         for url in config.listen_metrics_urls:
-            await self._acceptor.listen(url, metrics.protocol, self._tls.metrics, limit_for_clients())
+            await self._acceptor.listen(
+                url, metrics.protocol, self._tls.metrics, limit_for_clients(), reserve_for_probes()
+            )
             log.info("listening for metrics", extra={"fields": {"url": str(url)}})
         await self._acceptor.start()
 

@@ -21,7 +21,7 @@ from etcdpy.server.http.responses import Response, too_many_logins
 from etcdpy.server.http.stream import LargeResponse, Stream
 from etcdpy.server.login.credentials import Credentials
 from etcdpy.server.login.verifier import UNKNOWN, Unknown
-from etcdpy.server.process.audit_log import REFUSED, AuditLog
+from etcdpy.server.process.audit_log import BLOCKED, REFUSED, AuditLog
 from etcdpy.server.process.work import PATIENCE_SECONDS, Work, resolve
 from etcdpy.server.v2.api.counters import NO_RESULT, SLOW_SECONDS, RequestCounters, RequestTally
 from etcdpy.server.v2.api.parse import KEYS_PREFIX, KeysRequest, has_form_body, parse_keys
@@ -31,7 +31,7 @@ from etcdpy.server.v2.api.render import as_etcd_error, error_response, event_res
 from etcdpy.server.v2.api.watch import WatchPoll, WatchStream
 from etcdpy.server.v2.auth.access_control import AccessControl
 from etcdpy.server.v2.commands import Access, Get, OnBehalf, Op, Watch, WithPassword, password_tag
-from etcdpy.server.v2.errors import COMPARE_FAILED, INVALID_FORM, UNAUTHORIZED, EtcdError
+from etcdpy.server.v2.errors import COMPARE_FAILED, INVALID_FORM, RAFT_INTERNAL, UNAUTHORIZED, EtcdError
 from etcdpy.server.v2.service import Service
 from etcdpy.server.v2.store.event import Event
 
@@ -131,6 +131,12 @@ class Keys:
     def perform(self, method: str, request: KeysRequest, reply: Reply, credentials: Credentials, work: Work) -> None:
         """Answers a parsed request, if it is allowed."""
         work.name(_NAMES[method])
+        if self._audit and method not in _READS:
+            if self._audit.refuses_change():
+                work.tally = work.tally or RequestTally(self._counters, method)
+                reply(self.refusal(EtcdError(RAFT_INTERNAL, BLOCKED)))
+                return
+            reply = partial(_reply_when_written, self._audit, work, reply)
         if not self._auth.enabled:
             self._perform(method, request, reply, None, credentials, work)
             return
@@ -303,6 +309,22 @@ class Keys:
             return WatchPoll(self._service, self._access_control, watch, work)
         except EtcdError as error:
             return self.refusal(error)
+
+
+def _reply_when_written(audit: AuditLog, work: Work, reply: Reply, response: Response | LargeResponse | Watch) -> None:
+    """A client that leaves while its response waits for the audit log has got no result, and is counted so."""
+    tally = work.tally
+    if type(tally) is RequestTally:
+        reply = partial(_reply_with_status, tally, tally.error_status, reply)
+        tally.error_status = NO_RESULT
+    audit.when_written(partial(reply, response))
+
+
+def _reply_with_status(
+    tally: RequestTally, status: int, reply: Reply, response: Response | LargeResponse | Watch
+) -> None:
+    tally.error_status = status
+    reply(response)
 
 
 def _without_old_values(result: Any) -> Any:

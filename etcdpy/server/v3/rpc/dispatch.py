@@ -20,7 +20,7 @@ from etcdpy.server.v3.commands import Operation
 from etcdpy.server.v3.errors import ONLY_V2_ROOT, RequestError
 from etcdpy.server.v3.rpc.access import Access
 from etcdpy.server.v3.rpc.admission import STOPPED, Admission
-from etcdpy.server.v3.rpc.audit import Audit
+from etcdpy.server.v3.rpc.audit import AUDIT_BLOCKED, Audit
 from etcdpy.server.v3.rpc.call import Call, Session, Sink
 from etcdpy.server.v3.rpc.counters import Counters, UnaryTally
 from etcdpy.server.v3.rpc.first_leader import Wait
@@ -170,20 +170,28 @@ class Dispatch:
             if refusal is not None:
                 raise refusal
             user = self._access.name_of(await self._access.verified(call))
+            audit = None if is_read(command) else self._audit
+            if audit is not None and audit.log.refuses_change():
+                raise RequestError(AUDIT_BLOCKED)
         except RequestError as error:
             done(without_frames(error))
             return
 
         def finish(result: Any) -> None:
-            if not is_read(command):
-                self._add_to_audit_log(method, command, result, user, call)
-            done(result)
+            if audit is None:
+                done(result)
+            else:
+                audit.add(method, command, result, user, call.address)
+                audit.log.when_written(partial(done, result))
 
         self._keys.execute(command, serializable, call, finish)
 
     async def _unary_in_task(
         self, method: Method, request: Fields, call: Call, unary: _UnaryCall, wait: Wait | None
     ) -> Fields | RequestError:
+        audit = self._audit if method.changes and (method is not methods.ALARM or request.get("action")) else None
+        if audit is not None and audit.log.refuses_change():
+            return RequestError(AUDIT_BLOCKED)
         user = ""
         result: Fields | RequestError
         try:
@@ -200,17 +208,10 @@ class Dispatch:
         except Exception:
             log.exception("unhandled exception in a request", extra={"fields": {"method": method.path}})
             result = RequestError(INTERNAL_ERROR)
-        if method.changes and (method is not methods.ALARM or request.get("action")):
-            self._add_to_audit_log(method, request, result, user, call)
+        if audit is not None:
+            audit.add(method, request, result, user, call.address)
+            await audit.log.written()
         return result
-
-    def _add_to_audit_log(self, method: Method, request: Any, result: Any, user: str, call: Call) -> None:
-        if self._audit is None:
-            return
-        if isinstance(result, RequestError):
-            self._audit.failed(method, request, result, user, call.address)
-        else:
-            self._audit.changed(method, request, result, user, call.address)
 
 
 class _UnaryCall:
