@@ -155,8 +155,10 @@ class Facts(NamedTuple):
 
 
 def missing_bytes(facts: Facts) -> int:
-    """For the leader's snapshot. The member waits meanwhile: each attempt would fill the volume, and fail."""
-    return facts.space.lacks_for(facts.incoming_bytes) if facts.incoming_bytes and not facts.is_receiving else 0
+    """What the operator must free if the leader's snapshot doesn't fit. The member waits until it does: each attempt
+    would fill the volume, and fail."""
+    must_wait = facts.incoming_bytes and not facts.is_receiving and facts.space.lacks_for(facts.incoming_bytes)
+    return facts.space.lacks_to_work_with(facts.incoming_bytes) if must_wait else 0
 
 
 def first_history(member_id: int, conf_state: ConfState, snapshot_count: int) -> History:
@@ -238,7 +240,8 @@ def _checkpoint_reason(facts: Facts) -> str:
 
 def _makes_way_for_leader(facts: Facts) -> bool:
     space = facts.space
-    return space.fits and 0 < missing_bytes(facts) <= space.snapshot + space.log - space.next
+    gain = space.snapshot + space.log - space.next
+    return space.fits and missing_bytes(facts) > 0 and space.lacks_for(facts.incoming_bytes) <= gain
 
 
 def _is_last_resort_due(facts: Facts) -> bool:

@@ -32,7 +32,7 @@ class DiskStatus(NamedTuple):
 
     `damage` describes a file that is not replaced yet. `full_peers` are the other members that refuse because of their
     own disks. With a `log_limit`, new entries wait while the storage's `appended_bytes` are not below it.
-    `missing_bytes` must be freed before this member can take the snapshot that it needs from the leader."""
+    `missing_bytes` must be freed so that this member can take the leader's snapshot, and go on working."""
 
     reason: Reason | None = None
     refuses_all: bool = False
@@ -44,7 +44,8 @@ class DiskStatus(NamedTuple):
     @property
     def shortage(self) -> str:
         """To append to the text of a full disk."""
-        return f": {self.missing_bytes} bytes are missing for the leader's snapshot" if self.missing_bytes else ""
+        purpose = "for the leader's snapshot and the next checkpoint"
+        return f": {self.missing_bytes} bytes are missing {purpose}" if self.missing_bytes else ""
 
     @property
     def lacks_space(self) -> bool:

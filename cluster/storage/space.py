@@ -70,6 +70,12 @@ class Space(NamedTuple):
         """The bytes that are missing for a snapshot from the leader, and for the new log file after it."""
         return max(incoming + wal.ROOM_AHEAD_BYTES - self.free.snapshots, 0)
 
+    def lacks_to_work_with(self, incoming: int) -> int:
+        """Also those for the first checkpoint afterwards, and for the log until then. Without them, the member would
+        take the snapshot, and soon be full again. The present files are deleted by that time."""
+        afterwards = incoming + incoming // 4 + 3 * wal.ROOM_AHEAD_BYTES - self.snapshot - self.log
+        return self.lacks_for(incoming + max(afterwards, 0))
+
     def log_allowance(self, written: int) -> int:
         """By how much the log may have grown when so many bytes of the snapshot are written."""
         total = max((self._left_beside(self.next) - wal.ROOM_AHEAD_BYTES) // 2, wal.ROOM_AHEAD_BYTES // 2)

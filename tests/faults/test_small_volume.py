@@ -224,7 +224,7 @@ def test_a_follower_waits_until_the_leaders_snapshot_fits(tmp_path, is_hidden):
     (tmp_path / "sitecustomize.py").write_text(
         "import os\nos.statvfs = lambda path: os.statvfs_result([4096, 4096, *[1 << 20] * 6, 0, 255])" * is_hidden
     )
-    with Cluster(3, start=False) as cluster, loop_disks([cluster.members[0].data_dir], 128) as (disk,):
+    with Cluster(3, start=False) as cluster, loop_disks([cluster.members[0].data_dir], 160) as (disk,):
         small, *others = cluster.members
         small.command[:0] = ["env", f"PYTHONPATH={tmp_path}:{ROOT}"]
         try:
@@ -238,11 +238,13 @@ def test_a_follower_waits_until_the_leaders_snapshot_fits(tmp_path, is_hidden):
             small.start()
             eventually(lambda: "bytes are missing" in cluster.leader.log_text, "the reason at the leader")
             for text in (small.request("GET", "/health").json["reason"], str(call(small, "maintenance/status", {}))):
-                assert 4 << 20 < int(re.search(r"(\d+) bytes are missing", text)[1]) < 20 << 20
+                missing = int(re.search(r"(\d+) bytes are missing", text)[1])
+                assert 4 << 20 < missing < 80 << 20
             if not is_hidden:
                 assert not re.search("No space left|free space again", small.log_text)
-            os.unlink(file.name)
+            os.truncate(file.name, os.path.getsize(file.name) - missing)
             eventually(lambda: is_healthy(small), "health")
+            rewrite(small, 40, 60)
             assert count(small) == 40 * PER_MIB
         finally:
             cluster.kill()

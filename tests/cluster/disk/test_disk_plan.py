@@ -244,6 +244,6 @@ def test_a_member_makes_room_for_the_leaders_snapshot_before_it_says_what_is_mis
         assert (plan(offered), status_of(during(step, offered)).reason) == (step, None)
         offered = after(step, Outcome.DONE, offered)
     waiting = changed(offered, incoming_bytes=200 * MIB)
-    assert (plan(waiting), status_of(waiting).is_full, status_of(waiting).missing_bytes) == (None, True, 104 * MIB)
+    assert (plan(waiting), status_of(waiting).is_full, status_of(waiting).missing_bytes) == (None, True, 326 * MIB)
     assert plan(changed(waiting, is_space_corrected=True)) is Check.PROBE
     assert status_of(changed(waiting, is_receiving=True)).reason is None
