@@ -18,6 +18,7 @@ from cluster.errors import without_frames
 from cluster.members.cluster_version import FIRST, ClusterVersion, Version
 from cluster.members.first_state import FirstState
 from cluster.members.membership import Member, Membership, MembershipError, unpack_member
+from cluster.members.term_starts import TermStarts
 from cluster.proposals import Proposals
 from cluster.state_machine import Position, StateMachine, UnknownCommand
 from raft import confchange
@@ -126,6 +127,7 @@ class Applier:
         self._left_ns = TURN_NS
         self._begun: tuple[int, int, Any] | None = None  # the decoded entry in which it has paused
         self._results: list[Any] = []
+        self._stamped_term = 0  # of the last entry with a time
         self._awaited_index = 0
         self._on_awaited: Callable[[], object] = lambda: None
 
@@ -133,6 +135,10 @@ class Applier:
     def is_within_entry(self) -> bool:
         """Whether the state has some commands of the entry after `applied_index`."""
         return self._begun is not None
+
+    @property
+    def version(self) -> ClusterVersion:
+        return self._version
 
     @property
     def history(self) -> int:
@@ -165,6 +171,8 @@ class Applier:
             if entry.type == EntryType.CONF_CHANGE:
                 self._apply_conf_change(entry)
             elif not entry.data:
+                if self.history and entry.term != self.applied_term:  # without an id, older members may remain
+                    self._version.term_starts.add_term(entry.index, entry.term)
                 self._begin_term()
             elif not self._apply_proposal(entry, ends_ns):
                 self._left_ns = 0
@@ -203,6 +211,9 @@ class Applier:
     def _apply_proposal(self, entry: Entry, ends_ns: int) -> bool:
         """Returns False if it pauses within the entry."""
         self.stamp_ns = max(self.stamp_ns, prefix_of(entry.data))
+        if entry.term != self._stamped_term:
+            self._stamped_term = entry.term
+            self._version.term_starts.add_time(entry.index, entry.term, prefix_of(entry.data))
         decoded = _decode_proposal(entry.data) if self._begun is None else self._begun
         kind, proposal_id, body = decoded
         position = Position(entry.index, entry.term, self.stamp_ns, self._version.current)
@@ -296,7 +307,9 @@ class Applier:
             return
         saved = self._read_snapshot(snapshot)
         membership, self.stamp_ns, *optional = unpack_value(saved.header)
-        self._version.change(optional[0] if optional else str(FIRST))
+        version = optional[0] if optional else str(FIRST)
+        self._version.change(version)
+        self._version.term_starts = TermStarts(version)
         self.first_state.restore(snapshot.index, optional[1:])
         if version_restored := getattr(self._state_machine, "version_restored", None):
             version_restored(self._version.current)

@@ -105,7 +105,8 @@ class CommittedLog:
     def verify(self, cursor: Cursor) -> None:
         """Call it after a ReadIndex, so that no reader is ahead of this member. Raises OtherHistory."""
         is_foreign = cursor.cluster_id != self._membership.cluster_id or cursor.raft_index > self.applier.applied_index
-        if is_foreign or cursor != self.cursor_at(cursor.raft_index):
+        has_diverged = self.applier.version.term_starts.rules_out(cursor.raft_index, cursor.term, cursor.stamp_ns)
+        if is_foreign or has_diverged or cursor != self.cursor_at(cursor.raft_index):
             raise OtherHistory
 
     def after(self, index: int, max_entries: int, max_bytes: int) -> Sequence[Entry]:

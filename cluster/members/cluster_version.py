@@ -20,6 +20,7 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from cluster.errors import NotCapable
+from cluster.members.term_starts import TermStarts
 
 
 class Version(NamedTuple):
@@ -52,7 +53,7 @@ def with_history(version: Version, history: int) -> str:
 
 def history_in(text: str) -> int:
     """The id in a text of `with_history`, or 0."""
-    found = re.fullmatch("[0-9a-f]{1,16}", text.partition(_HISTORY)[2])
+    found = re.fullmatch("[0-9a-f]{1,16}", text.partition(_HISTORY)[2].partition("+")[0])
     return int(found[0], 16) if found else 0
 
 
@@ -78,10 +79,11 @@ class ClusterVersion:
         self.is_newest = self.current >= self.own  # whether it allows all commands of this program
         self._since = since
         self.history = 0
+        self.term_starts = TermStarts()
 
     def pack(self) -> str:
         """For the header of a snapshot."""
-        return with_history(self.current, self.history)
+        return with_history(self.current, self.history) + self.term_starts.pack()
 
     def entry_for(self, version: Version, random_id: int) -> str:
         """The text that raises the version. It has no id while older members remain, whose snapshots would lose it."""
@@ -90,6 +92,7 @@ class ClusterVersion:
     def replace_history(self, random_id: int) -> None:
         """A cluster without an id gets one when its version rises."""
         self.history = random_id if self.history else 0
+        self.term_starts = TermStarts()
 
     def _needed_by(self, command: Any) -> Version:
         since = self._since

@@ -21,9 +21,9 @@ from typing import Final, NamedTuple
 from cluster.codec import pack_value
 from cluster.committed_log import CommittedLog, Cursor, OtherHistory
 from cluster.errors import ClusterError, text_for_clients
-from cluster.members.cluster_version import Version, with_history
 from cluster.storage.snapshot_format import encoded
 from etcdpy.base.protocol.freshness import LINEARIZABLE
+from etcdpy.base.protocol.history import HISTORY_HEADER
 from etcdpy.server.cluster_service import Node
 from etcdpy.server.http.app import Route
 from etcdpy.server.http.request import Request
@@ -41,7 +41,6 @@ from raft.messages import ConfState, Snapshot
 
 BASE_PATH: Final = "/snapshot/base"
 LOG_PATH: Final = "/snapshot/log"
-HISTORY_HEADER: Final = "X-Etcdpy-History"
 OTHER_HISTORY: Final = 409
 COMPACTED: Final = 410
 BATCH_ENTRIES: Final = 2000
@@ -160,7 +159,6 @@ class LogFeed:
         except (Compacted, Unavailable) as error:
             raise ConnectionAbortedError(str(error)) from None
         self._polls.append((time.monotonic(), cursor))
-        version = with_history(Version.parse(node.cluster_version), self._log.applier.history)
-        of_applier = node.membership.pack(), self._log.applier.stamp_ns, version
+        of_applier = node.membership.pack(), self._log.applier.stamp_ns, self._log.applier.version.pack()
         header = pack_value([*of_applier, cursor, head, node.status.member_id, self._machine.v3.corrupt_members()])
         return encoded(Snapshot(head.raft_index, head.term, ConfState(node.membership.voters)), header, state.dump())

@@ -100,7 +100,11 @@ def open_ports(
     )
     v2: V2Api = V2Api(config, cluster, machine.v2, peers.stats, quota, audit, policy)
     users = v2.access_control
-    download = SnapshotDownload(cluster, machine, policy, v2.gate)
+
+    def history() -> int:
+        return log.applier.history if log else 0
+
+    download = SnapshotDownload(cluster, machine, policy, v2.gate, history)
     v3: V3Api = V3Api(
         config,
         cluster,
@@ -148,7 +152,7 @@ def open_ports(
         **page.routes,
         **health.routes,
         **(feed.routes if feed else {}),
-        **_pages(cluster, download, v2.gate, metrics),
+        **_pages(Info(cluster, history), download, v2.gate, metrics),
     }
     return Ports(
         _client_port(config, policy, v2, v3, feed, routes, page.reports, clients, client_metrics, audit),
@@ -221,9 +225,8 @@ async def _only_grpc(request: Request) -> Response:
     return message_response(400, "this URL serves only gRPC: use the member's --listen-client-http-urls").closing()
 
 
-def _pages(cluster: ClusterService, download: SnapshotDownload, gate: Gate, metrics: Handler) -> dict[str, Route]:
+def _pages(info: Info, download: SnapshotDownload, gate: Gate, metrics: Handler) -> dict[str, Route]:
     """The pages that don't belong to an API."""
-    info = Info(cluster)
     return {
         "/version": Route(("GET",), info.version),
         "/metrics": Route((), gate.users_only(metrics)),

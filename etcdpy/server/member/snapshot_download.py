@@ -11,6 +11,7 @@ from typing import Final
 
 from cluster.codec import pack_value
 from cluster.errors import ClusterError
+from cluster.members.cluster_version import Version, with_history
 from cluster.storage.snapshot_format import encoded
 from etcdpy.base.protocol.freshness import RECOVERY
 from etcdpy.server.cluster_service import ClusterService
@@ -39,7 +40,10 @@ NEEDS_BOTH_ROOTS: Final = ErrorKind(
 
 
 class SnapshotDownload:
-    def __init__(self, cluster: ClusterService, machine: StateMachine, policy: Policy, gate: Gate) -> None:
+    def __init__(
+        self, cluster: ClusterService, machine: StateMachine, policy: Policy, gate: Gate, history: Callable[[], int]
+    ) -> None:
+        self._history = history
         self._policy = policy
         self._gate = gate
         self._cluster = cluster
@@ -94,7 +98,8 @@ class SnapshotDownload:
         node = self._cluster.node
         learners = tuple(member.id for member in node.membership.members if member.is_learner)
         snapshot = Snapshot(node.status.applied_index, node.term, ConfState(node.membership.voters, learners))
-        return encoded(snapshot, pack_value([node.membership.pack(), node.now_ns()]), state.dump())
+        version = with_history(Version.parse(node.cluster_version), self._history())
+        return encoded(snapshot, pack_value([node.membership.pack(), node.now_ns(), version]), state.dump())
 
 
 class SnapshotStream:

@@ -7,11 +7,13 @@ import logging
 import re
 import resource
 import sys
+from collections.abc import Callable
 
 from cluster.members import json_form
 from etcdpy.base.golang import json_values
 from etcdpy.base.golang.json_string import quote
 from etcdpy.base.golang.json_values import JsonError, Object, as_text
+from etcdpy.base.protocol.history import HISTORY_HEADER
 from etcdpy.server.cluster_service import ClusterService
 from etcdpy.server.etcd_version import ETCD_VERSION
 from etcdpy.server.http.request import BodyTooLarge, Request
@@ -36,13 +38,15 @@ _LEVELS = {
 
 
 class Info:
-    def __init__(self, cluster: ClusterService) -> None:
+    def __init__(self, cluster: ClusterService, history: Callable[[], int] = lambda: 0) -> None:
+        self._history = history
         self._cluster = cluster
 
     async def version(self, request: Request) -> Response:
         known = self._cluster.node.status.applied_index > 0
         cluster, storage = (self._cluster.etcd_version,) * 2 if known else ("not_decided", "unknown")
-        return json_response({"etcdserver": ETCD_VERSION, "etcdcluster": cluster, "storage": storage})
+        headers = f"{HISTORY_HEADER}: {history:x}\r\n" if (history := self._history()) else ""
+        return json_response({"etcdserver": ETCD_VERSION, "etcdcluster": cluster, "storage": storage}, headers=headers)
 
     async def members(self, request: Request) -> Response:
         """Used by joining members, and to check unknown peers (`cluster.start.joining`)."""
