@@ -19,6 +19,7 @@ from etcdpy.cli.revert_space import NeededSpace
 from etcdpy.cli.reverting import Request
 from etcdpy.mirror.tree import is_within
 from etcdpy.recovery.revert import space, undo_file, v2
+from etcdpy.recovery.revert.origin import Origin
 from etcdpy.recovery.revert.outcome import Outcome
 from etcdpy.recovery.revert.plan import Entry, plan_v2
 
@@ -29,7 +30,7 @@ class _Past(NamedTuple):
 
     nodes: Mapping[str, Entry | None]
     is_whole: bool
-    members: set[int]
+    origin: Origin
     expiry_above: float | None = None
     cluster_time: float = 0
 
@@ -66,9 +67,11 @@ def revert(
     root = canonical(directory).rstrip("/") or "/"
     request = Request("revert", [root], source, until[1] if until else None, keep_new=keep_new, history=history)
     past = _from_undo_file(request, source, root) if undo_file.is_undo_file(source) else _from_backup(request, root)
-    present, lead = asyncio.run(_read(target, root, past))
+    present, lead, members = asyncio.run(_read(target, root, past))
+    runs = reverting.unfinished_runs(target, reverting.identify_cluster(target, members, past.origin), request)
     plan = plan_v2(_wanted(past, present, root, lead), present, time.time(), keep_new=keep_new)
-    if not reverting.confirm(plan, NeededSpace(target, space.added_by_v2(plan.changes)), dry_run=dry_run, yes=yes):
+    needed = NeededSpace(target, space.added_by_v2(plan.changes))
+    if not reverting.confirm(plan, needed, runs, dry_run=dry_run, yes=yes):
         return
     keys = [change.key for change in plan.changes]
     try:
@@ -89,14 +92,14 @@ def revert(
             if outcome.failed:  # the way back must keep what others have written
                 undo_file.save((key for key in keys if key not in outcome.failed), present, replacing=saved)
 
-    reverting.apply(request, len(keys), write_and_record, Request("revert", [root], saved))
+    reverting.apply(request, len(keys), write_and_record, Request("revert", [root], saved), runs)
 
 
 def _from_undo_file(request: Request, file: Path, root: str) -> _Past:
     if request.until is not None or request.history is not None:
         raise click.UsageError(f"--until and --history need a folder of `snapshot follow`, but {file} is a file")
     nodes = {key: entry for key, entry in undo_file.load(file).items() if is_within(key, root)}
-    return _Past(nodes, False, set())
+    return _Past(nodes, False, Origin())
 
 
 def _from_backup(request: Request, root: str) -> _Past:
@@ -105,18 +108,19 @@ def _from_backup(request: Request, root: str) -> _Past:
         raise click.ClickException(f"{request.source} can't revert a directory of v2: {backup.lacks_v2}")
     if not (nodes := backup.v2_nodes(root)):
         reverting.tell(f"Warning: v2 had no key at {reverting.shown_key(root)} then.")
-    return _Past(nodes, True, backup.members, backup.v2_expiry_above(root), backup.v2_time)
+    return _Past(nodes, True, backup.origin, backup.v2_expiry_above(root), backup.v2_time)
 
 
-async def _read(target: Target, root: str, past: _Past) -> tuple[dict[str, Entry], float]:
-    """The present, and the seconds by which this machine's clock is ahead of that of the past's expirations."""
+async def _read(target: Target, root: str, past: _Past) -> tuple[dict[str, Entry], float, frozenset[int]]:
+    """The present, the seconds by which this machine's clock is ahead of that of the past's expirations, and the ids
+    of the members."""
     async with async_client_of(target) as etcd:
         present = await v2.read(etcd, root, past.nodes)
-        await reverting.warn_of_other_cluster(past.members, etcd.members)
+        members = await reverting.member_ids(etcd.members) if past.origin.members else frozenset()
         lead = await v2.clock_lead(etcd, present) if past.cluster_time else 0
     if not past.is_whole:
-        return {key: entry for key, entry in present.items() if key in past.nodes}, 0
-    return present, min(lead, time.time() - past.cluster_time)  # no TTL can be longer than it was then
+        return {key: entry for key, entry in present.items() if key in past.nodes}, 0, members
+    return present, min(lead, time.time() - past.cluster_time), members  # no TTL can be longer than it was then
 
 
 def _wanted(past: _Past, present: Mapping[str, Entry], root: str, lead: float) -> dict[str, Entry]:

@@ -15,15 +15,19 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import click
 
+from etcdpy.cli.clients import client_of
 from etcdpy.cli.connecting import given_connection_flags
+from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.etcdctl.snapshot_terminal import progress_line
 from etcdpy.cli.revert_space import NeededSpace
 from etcdpy.cli.tree import printable
 from etcdpy.client import EtcdError, Member
 from etcdpy.client.v3 import Item
 from etcdpy.recovery import moments
+from etcdpy.recovery.revert.origin import Origin, read_history
 from etcdpy.recovery.revert.outcome import Outcome
 from etcdpy.recovery.revert.plan import Change, Entry, Plan
+from etcdpy.recovery.revert.unfinished import Run, UnfinishedRuns
 
 if TYPE_CHECKING:
     from etcdpy.recovery.revert.backup import Backup
@@ -118,19 +122,35 @@ def load_backup(request: Request) -> Backup:
             tell(line)
 
 
-async def warn_of_other_cluster(members_then: set[int], list_members: Callable[[], Awaitable[list[Member]]]) -> None:
-    """It is no error, because a restore and a move from etcd give the same data new members."""
+async def member_ids(list_members: Callable[[], Awaitable[list[Member]]]) -> frozenset[int]:
     with suppress(EtcdError):  # the list may need more rights than the keys
-        members = await list_members() if members_then else []
-        if members and members_then.isdisjoint(int(member.id, 16) for member in members):
-            tell("Warning: the backup is from another cluster, or from before a restore: it has none of these members.")
+        return frozenset(int(member.id, 16) for member in await list_members())
+    return frozenset()
+
+
+def identify_cluster(target: Target, members: frozenset[int], backup: Origin) -> Origin:
+    """Warns of a foreign backup. It is no error: a restore and a move from etcd give the same data a new history."""
+    with client_of(target._replace(learns=False)) as etcd:
+        cluster = Origin(read_history(etcd), members)
+    if difference := backup.difference_from(cluster):
+        tell(f"Warning: the backup is from another cluster, or from before a restore: {difference}.")
+    return cluster
+
+
+def unfinished_runs(target: Target, cluster: Origin, request: Request) -> UnfinishedRuns:
+    """Those for the same keys. The source doesn't count, because `10m ago` is another time in each run."""
+    return UnfinishedRuns(
+        ascii([cluster.history or sorted(target.endpoints), request.command, sorted(request.prefixes)])
+    )
 
 
 def tell(text: str) -> None:
     click.echo(text, err=True)
 
 
-def confirm(plan: Plan[Any], space: NeededSpace, *, dry_run: bool, yes: bool, warning: str = "") -> bool:
+def confirm(
+    plan: Plan[Any], space: NeededSpace, runs: UnfinishedRuns, *, dry_run: bool, yes: bool, warning: str = ""
+) -> bool:
     """Prints the plan. Returns whether to write. Raises ClickException without space, and Abort if the user says no."""
     _print_some(map(_line, plan.changes), len(plan.changes), dry_run)
     _print_some(_left_out_lines(plan.left_out), len(plan.left_out), dry_run)
@@ -144,6 +164,8 @@ def confirm(plan: Plan[Any], space: NeededSpace, *, dry_run: bool, yes: bool, wa
     click.echo(f"Keys: {', '.join(counts)}.")
     if not plan.changes:
         click.echo("There is nothing to change.")
+        if not dry_run:
+            runs.forget()
     space.preview()
     if warning:
         tell(warning)
@@ -181,13 +203,17 @@ def shown_key(key: str) -> str:
     return printable(key.encode(errors="surrogateescape").decode(errors="backslashreplace"))
 
 
-def apply(request: Request, total: int, write: Callable[[Outcome], object], way_back: Request) -> None:
+def apply(
+    request: Request, total: int, write: Callable[[Outcome], object], way_back: Request, runs: UnfinishedRuns
+) -> None:
     """Runs `write`, and reports what it has achieved. Ends the program with code 1 unless all went well."""
     progress, reason = _Progress(total, way_back), ""
     outcome = Outcome(progress.show)
+    runs.add(way_back.line())
     try:
         progress.show(0)
         write(outcome)
+        runs.forget()
     except (EtcdError, OSError) as error:
         reason = printable(str(error))
     except KeyboardInterrupt:
@@ -207,24 +233,26 @@ def apply(request: Request, total: int, write: Callable[[Outcome], object], way_
         tell(f"The revert is incomplete. To go on, run this again:\n{request.line()}")
     left_out = f", and left out {len(outcome.left_out)} more" if outcome.left_out else ""
     click.echo(f"Made {outcome.done} of {_changes(total)}{left_out}.")
-    if outcome.done or reason:  # without a response, a write may have happened
-        click.echo(_where_it_leads(way_back, is_incomplete=bool(reason)))
-        click.echo(f"To take the revert back, run:\n{way_back.line()}")
+    if outcome.done or reason or runs.earlier:  # without a response, a write may have happened
+        click.echo("\n".join(_ways_back(way_back, runs.earlier)))
     if reason or outcome.failed:
         sys.exit(1)
 
 
-def _where_it_leads(way_back: Request, *, is_incomplete: bool) -> str:
-    """A revert keeps no state, so it can't know whether it continues an earlier run."""
+def _ways_back(way_back: Request, earlier: list[Run]) -> Iterator[str]:
+    """A revision has all keys. But an undo file has only those of its run, so v2 goes back through each run."""
     revision = f", at revision {way_back.until_revision}" if way_back.until_revision else ""
-    lines = [
-        f"The command below leads to the state just before this run{revision}.",
-        "If this run continued an interrupted one, that state is half reverted. For the state before both, run the"
-        " last line of the first run instead.",
-    ]
-    if is_incomplete:
-        lines.append("So keep this command. That of the next run leads only to the present state.")
-    return "\n".join(lines)
+    if earlier:
+        yield f"A revert of these keys began at {earlier[0].began}, and did not finish."
+        yield f"For the state before that first run, run{'' if revision else ' these in order'}:"
+        yield from [earlier[0].way_back] if revision else [way_back.line(), *(run.way_back for run in earlier[::-1])]
+        yield f"The command below leads to the half-reverted state just before this run{revision}."
+        yield "To take only this run back, run:"
+    else:
+        yield f"The command below leads to the state just before this run{revision}."
+        yield "If this run continued one from another machine or container, use the last line of that run instead."
+        yield "To take the revert back, run:"
+    yield way_back.line()
 
 
 def _changes(number: int) -> str:

@@ -22,6 +22,7 @@ from etcdpy.recovery.history_choice import THE_END, HistoryNeeded, Until
 from etcdpy.recovery.moments import parse
 from etcdpy.recovery.snapshot_file import InvalidSnapshot, no_progress
 from etcdpy.server.v2.store.store import RESTORED_INDEX_STEP
+from tests.etcdpy.recovery.test_archive import _quick_collections  # noqa: F401  # a fixture
 from tests.faults.make_archive import record
 from tests.faults.test_data_dirs import extract
 from tests.support.cluster import Cluster

@@ -23,6 +23,7 @@ from tests.e2e.test_snapshot import ctl, restore
 from tests.faults.test_point_in_time import keys, lose_disks, put
 from tests.faults.test_rolling_upgrade import ROOT, previous, use  # noqa: F401  # a fixture
 from tests.support.cluster import HOST, Cluster, eventually, reserved_ports
+from tests.support.etcd_data import Api
 from tests.support.follow import Follow
 from tests.support.loop_disk import loop_disks, why_impossible
 from tests.support.page import Page
@@ -96,15 +97,19 @@ def test_after_a_member_has_returned_empty_restore_and_revert_offer_both_histori
     assert "Made 50 of 50" in ctl(*offered_commands(ctl("v3", *words))[0], "--yes").stdout
 
 
-def test_a_revert_warns_of_a_foreign_history_although_the_folder_also_has_its_own(cluster, tmp_path):
-    with Cluster(1) as foreign:
-        for one in (cluster, foreign):
-            with Follow(one.endpoints, tmp_path) as follow:
-                follow.catch_up()
-                follow.stop()
-    refused = ctl("v3", "revert", "/app/", "--from", follow.folder, "--dry-run", f"--endpoints={cluster.endpoints[0]}")
-    previews = [ctl(*words, "--dry-run").stderr for words in offered_commands(refused)]
-    assert ["another cluster" in text for text in previews] == [False, True]
+def test_a_revert_warns_of_another_history_although_its_members_have_the_same_ids(cluster, tmp_path):
+    endpoint = f"--endpoints={cluster.endpoints[0]}"
+    for name in ("earlier.db", "own.db"):
+        lose_disks(cluster)
+        cluster.start()
+        history_of(cluster.members[0])
+        ctl("snapshot", "save", tmp_path / name, endpoint)
+        with Follow(cluster.endpoints, tmp_path) as follow:
+            follow.catch_up()
+            follow.stop()
+    commands = offered_commands(ctl("v3", "revert", "/app/", "--from", follow.folder, "--dry-run", endpoint))
+    commands += [["revert", "/app", "--from", tmp_path / name, endpoint] for name in ("earlier.db", "own.db")]
+    assert ["another cluster" in ctl(*words, "--dry-run").stderr for words in commands] == [True, False] * 2
 
 
 def test_a_foreign_endpoint_is_skipped_also_while_the_real_one_is_down(cluster, tmp_path, port):
@@ -153,8 +158,10 @@ def test_the_id_decides_where_the_cursor_fits_or_is_compacted(cluster, tmp_path)
         assert (refusal(own), refusal(own + 1)) == (COMPACTED, OTHER_HISTORY)
 
 
-def test_a_member_on_an_old_copy_of_its_files_is_another_history_although_its_log_is_longer(cluster, tmp_path):
-    [member] = cluster.members
+@pytest.mark.parametrize("case", ["whole log", "compacted log", "merged folders"])
+def test_a_member_on_an_old_copy_of_its_files_is_another_history_although_its_log_is_longer(cluster, tmp_path, case):
+    [member], merged = cluster.members, tmp_path / "merged"
+    history_of(member)
     member.stop()
     shutil.copytree(member.data_dir, tmp_path / "copy")
     with Follow(cluster.endpoints, tmp_path) as follow:
@@ -164,10 +171,17 @@ def test_a_member_on_an_old_copy_of_its_files_is_another_history_although_its_lo
             cluster.start()
             for key in written:
                 put(cluster, key)
+            if case == "compacted log":
+                Api(member).do("maintenance/defragment")
             follow.catch_up()
             follow.stop()
-    found = [keys(follow.folder, history=name) for name in Survey(follow.folder, verifies=True).histories]
+            shutil.copytree(follow.folder, merged, dirs_exist_ok=True)
+            if case == "merged folders":
+                shutil.rmtree(follow.folder)
+                eventually(lambda ended=time.time(): int(time.time()) > ended, "another name")  # noqa: B008
+    found = [keys(merged, history=name) for name in Survey(merged, verifies=True).histories]
     assert found == [[b"lost"], [b"a", b"b", b"c"]]
+    assert ("another history" in follow.log_text) == (case != "merged folders")
 
 
 @pytest.mark.timeout(180)

@@ -333,7 +333,7 @@ def test_a_start_with_the_clock_30_days_ahead_deletes_nothing(cluster, follow):
     follow.start()
     eventually(lambda: follow.spans[0].bases[-1].time > now() + 86400 * SECOND, "base after the deletion of old files")
     assert files < set(follow.folder.glob("*/*"))
-    assert (follow.stop(), "its clock differs" in follow.log_text) == (0, True)
+    assert (follow.stop(), "clock differs" in follow.log_text) == (0, True)
     follow.command = usual
     follow.start()
     eventually(lambda: len(follow.spans) == 2, "the timeline with the right clock")

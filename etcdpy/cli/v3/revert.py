@@ -21,6 +21,7 @@ from etcdpy.client import HistoryCleared, InvalidRequest
 from etcdpy.client.v3 import AsyncClient, Item
 from etcdpy.recovery import moments
 from etcdpy.recovery.revert import space, v3
+from etcdpy.recovery.revert.origin import Origin
 from etcdpy.recovery.revert.outcome import Outcome
 from etcdpy.recovery.revert.plan import Plan, needed_leases, plan_v3
 
@@ -32,11 +33,11 @@ STOP_THE_CONTROLLERS: Final = (
 
 
 class _Past(NamedTuple):
-    """Only a backup knows the TTLs of its leases, and its members."""
+    """Only a backup knows the TTLs of its leases, and its origin."""
 
     items: dict[str, Item]
     granted_ttls: dict[int, int]
-    members: set[int]
+    origin: Origin
 
 
 @click.command(cls=GoCommand)
@@ -72,19 +73,20 @@ def revert(
     request = Request("v3 revert", prefixes, source, until[1] if until else None, until_revision, keep_new, history)
     _validate(request, until[0] if until else "")
     reverting.require_terminal(dry_run=dry_run, yes=yes)
-    plan, granted_ttls = asyncio.run(_plan(target, request, _from_backup(request) if source else None))
+    plan, past, members = asyncio.run(_plan(target, request, _from_backup(request) if source else None))
+    runs = reverting.unfinished_runs(target, reverting.identify_cluster(target, members, past.origin), request)
     added = space.added_by_v3(plan.changes, from_history=source is None)
     needed = NeededSpace(target, added, None if source else until_revision, space.added_on_etcd(plan.changes))
     warning = STOP_THE_CONTROLLERS if any(map(v3.is_of_kubernetes, plan.changes)) else ""
-    if not reverting.confirm(plan, needed, dry_run=dry_run, yes=yes, warning=warning):
+    if not reverting.confirm(plan, needed, runs, dry_run=dry_run, yes=yes, warning=warning):
         return
 
     async def write(outcome: Outcome) -> None:
         async with async_v3_client_of(target, waits=True) as etcd:
-            await v3.Writer(etcd, granted_ttls, outcome).write(plan.changes)
+            await v3.Writer(etcd, past.granted_ttls, outcome).write(plan.changes)
 
     way_back = Request("v3 revert", prefixes, until_revision=asyncio.run(_revision(target, prefixes[0])))
-    reverting.apply(request, len(plan.changes), lambda outcome: asyncio.run(write(outcome)), way_back)
+    reverting.apply(request, len(plan.changes), lambda outcome: asyncio.run(write(outcome)), way_back, runs)
 
 
 def _validated_prefixes(prefixes: Sequence[str], *, whole_store: bool) -> Sequence[str]:
@@ -118,13 +120,13 @@ def _validate(request: Request, until_text: str) -> None:
 def _from_backup(request: Request) -> _Past:
     backup = reverting.load_backup(request)
     items = backup.v3_keys(map(os.fsencode, request.prefixes))
-    return _Past(items, backup.granted_ttls(items.values()), backup.members)
+    return _Past(items, backup.granted_ttls(items.values()), backup.origin)
 
 
 async def _from_history(etcd: AsyncClient, request: Request) -> _Past:
     revision = request.until_revision
     try:
-        return _Past(await v3.read(etcd, map(os.fsencode, request.prefixes), revision), {}, set())
+        return _Past(await v3.read(etcd, map(os.fsencode, request.prefixes), revision), {}, Origin())
     except HistoryCleared:
         raise click.ClickException(
             f"revision {revision} has been compacted. Give a backup with --from: a folder of `snapshot follow`, or a"
@@ -134,15 +136,16 @@ async def _from_history(etcd: AsyncClient, request: Request) -> _Past:
         raise click.ClickException(f"--until-revision {revision}: {error.message}") from None
 
 
-async def _plan(target: Target, request: Request, past: _Past | None) -> tuple[Plan[Item], dict[int, int]]:
+async def _plan(target: Target, request: Request, past: _Past | None) -> tuple[Plan[Item], _Past, frozenset[int]]:
+    """Also returns the ids of the members."""
     async with async_v3_client_of(target, waits=False) as etcd:
         past = past or await _from_history(etcd, request)
         present = await v3.read(etcd, map(os.fsencode, request.prefixes))
-        await reverting.warn_of_other_cluster(past.members, etcd.members)
+        members = await reverting.member_ids(etcd.members) if past.origin.members else frozenset()
         live = await v3.live_leases(etcd, needed_leases(past.items, present), past.granted_ttls)
     if not past.items:
         reverting.tell("Warning: no key had this prefix then.")
-    return plan_v3(past.items, present, live, keep_new=request.keep_new), past.granted_ttls
+    return plan_v3(past.items, present, live, keep_new=request.keep_new), past, members
 
 
 async def _revision(target: Target, prefix: str) -> int:

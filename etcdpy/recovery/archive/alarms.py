@@ -35,28 +35,23 @@ def alarms_in_rows(point: Point, rows: list[Row]) -> Iterator[tuple[int, Alarm]]
                 yield index, alarm
 
 
-def alarms_in_log(segments: Iterable[Segment], after: int) -> Iterator[tuple[int, Alarm]]:
-    """Those after a Raft index. Raises OSError, and DataCorrupt because the damage may hide an alarm."""
-    for segment in segments:
-        with suppress(FileNotFoundError):  # `follow` has just deleted it
-            for record in segment.records() if segment.last.cursor.raft_index > after else ():
-                if _MAY_HAVE_ALARM.search(record.packed_rows):
-                    yield from (found for found in alarms_in_rows(record.point, record.rows()) if found[0] > after)
-
-
 class KnownAlarms:
-    """For `follow`, which asks about the same log each minute: it reads each file only once."""
+    """Reads each file only once, because `follow` asks about the same log each minute. If it `skips_damage`, a damaged
+    file counts up to its damage, which a restore reports."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, skips_damage: bool = True) -> None:
         self._found: dict[Segment, list[tuple[int, Alarm]]] = {}
+        self._skipped = [DataCorrupt] if skips_damage else []
 
     def in_log(self, segments: Iterable[Segment], after: int) -> Iterator[tuple[int, Alarm]]:
-        """Like `alarms_in_log`, but a damaged file counts up to its damage, which a restore reports."""
+        """Those after a Raft index. Raises OSError, and DataCorrupt because the damage may hide an alarm."""
         for segment in (one for one in segments if one.last.cursor.raft_index > after):
             if segment not in self._found:
                 found: list[tuple[int, Alarm]] = []
-                with suppress(DataCorrupt):
-                    found.extend(alarms_in_log([segment], 0))
+                with suppress(FileNotFoundError, *self._skipped):  # `follow` may just have deleted it
+                    for record in segment.records():
+                        if _MAY_HAVE_ALARM.search(record.packed_rows):
+                            found += alarms_in_rows(record.point, record.rows())
                 self._found[segment] = found
             yield from (one for one in self._found[segment] if one[0] > after)
 

@@ -2,7 +2,7 @@
 
 A base is a snapshot file. Its header has the applier's three fields, and then those of `BaseHeader`: the member writes
 the first four (`etcdpy/server/member/log_feed.py`), and `follow` adds the rest. Release 0.5 wrote only the first two.
-The id of the history is in the applier's fields, so a base has it even if an earlier release has saved it.
+The history's id and `terms` are in the applier's fields, so a base has them even if an earlier release has saved it.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ import msgpack
 from cluster.codec import unpack_value
 from cluster.committed_log import Cursor
 from cluster.members.cluster_version import history_in
+from cluster.members.term_starts import TermStarts
 from cluster.storage.failures import DataCorrupt
 from cluster.storage.read_only_disk import ReadOnlyDisk
 from cluster.storage.snapshot_format import SnapshotReader, encoded
@@ -40,6 +41,7 @@ class BaseHeader(NamedTuple):
     named: list[int] | None
     label: Label
     followed: int
+    terms: TermStarts
 
     @property
     def time(self) -> int:
@@ -57,7 +59,8 @@ def read_base(path: Path, *, verifies: bool) -> BaseHeader:
         member, named = fields[2:4] or (UNKNOWN_MEMBER, None)
         label, followed = fields[4:6] or (UNLABELLED, 0)
         label = Label(*label) if len(label) == len(UNLABELLED) else Label(timeline=label[1])  # as in log format 2
-        return BaseHeader(cursor, head, member, named, label._replace(history=history_in(version)), followed)
+        label = label._replace(history=history_in(version))
+        return BaseHeader(cursor, head, member, named, label, followed, TermStarts(version))
     except (ValueError, TypeError, IndexError):
         raise DataCorrupt(str(path), 0, "not a base of `snapshot follow`") from None
 
@@ -70,10 +73,10 @@ def named_in(path: Path, header: BaseHeader) -> list[int]:
     return users_and_alarms(SnapshotReader(ReadOnlyDisk(), str(path)).pieces()).corrupt_members()
 
 
-def write_base(source: Path, path: Path, header: BaseHeader) -> None:
-    """Copies the state of `source`. The file appears when it is durable. Raises DataCorrupt, OSError."""
-    reader = SnapshotReader(ReadOnlyDisk(), str(source))
-    packed = msgpack.packb([*unpack_value(reader.header)[:_OF_APPLIER], *header], unicode_errors="surrogateescape")
+def rewrite_header(path: Path, header: BaseHeader) -> None:
+    """Replaces the file when the new one is durable. Raises DataCorrupt, OSError."""
+    reader = SnapshotReader(ReadOnlyDisk(), str(path))
+    packed = msgpack.packb([*unpack_value(reader.header)[:_OF_APPLIER], *header[:-1]], unicode_errors="surrogateescape")
     with Download(path) as file:
         for piece in encoded(reader.snapshot, packed, reader.pieces()):
             file.write(piece)

@@ -44,13 +44,8 @@ def list_changes(span: Span, prefix: bytes, since: int, emit: Callable[[Change],
         nonlocal revision, expired, ended
         keys, time = playback.machine.v3.store.keys, playback.time
         if time >= since:
-            cause = (
-                EXPIRY
-                if counters.leases_expired > expired
-                else REVOCATION
-                if counters.leases_revoked > ended
-                else REQUEST
-            )
+            cause = REVOCATION if counters.leases_revoked > ended else REQUEST
+            cause = EXPIRY if counters.leases_expired > expired else cause
             for record in keys.history.at(keys.revision) if keys.revision > revision else ():
                 if record.key.startswith(prefix):
                     action = "put" if record.version else "delete"
@@ -65,5 +60,4 @@ def list_changes(span: Span, prefix: bytes, since: int, emit: Callable[[Change],
         forget_events()
 
     playback.after_load, playback.after_step = forget_events, emit_step
-    playback.run()
-    return playback.mismatch and f"{base.path}: {playback.mismatch}"
+    return playback.run().mismatch and f"{base.path}: {playback.mismatch}"

@@ -13,6 +13,7 @@ from cluster.codec import unpack_value
 from cluster.committed_log import Cursor
 from cluster.storage.failures import DataCorrupt
 from etcdpy import __version__
+from etcdpy.base.protocol.history import HISTORY_HEADER
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.sockets import connect
 from etcdpy.client.v3.snapshot import Download
@@ -21,7 +22,7 @@ from etcdpy.recovery.moments import now
 from etcdpy.recovery.save import PIECE_BYTES, SILENCE_SECONDS, failure_text, login_headers, refusal_text
 from etcdpy.server.etcd_files.snapshot.file import Progress
 from etcdpy.server.member.corruption_check import is_named
-from etcdpy.server.member.log_feed import BASE_PATH, COMPACTED, HISTORY_HEADER, LOG_PATH, OTHER_HISTORY, Head
+from etcdpy.server.member.log_feed import BASE_PATH, COMPACTED, LOG_PATH, OTHER_HISTORY, Head
 from raft.messages import Entry
 
 RESPONSE_SECONDS: Final = 2.0
@@ -82,10 +83,7 @@ class Feed:
         sent, body = now(), b"".join(self._pieces(LOG_PATH, after, RESPONSE_SECONDS, history))
         try:
             cursor, head, rows = unpack_value(body)
-            entries = [
-                Entry(index=index, term=term, type=kind, data=data)
-                for index, (term, kind, data) in enumerate(rows, after.raft_index + 1)
-            ]
+            entries = [Entry(term, index, *rest) for index, (term, *rest) in enumerate(rows, after.raft_index + 1)]
             return Batch(Cursor(*cursor), Head(*head), entries, sent, now())
         except (ValueError, TypeError):
             raise self._failed("the response is incomplete, or not from etcdpy") from None

@@ -41,12 +41,12 @@ class Survey:
         self.bytes = 0
         self._verifies = verifies
         self._progress = progress
-        found = []
+        self._all: list[Timeline] = []
         for path in timelines(folder):
             with suppress(FileNotFoundError):  # `follow` has just deleted it
-                found.append(Timeline(path, verifies=verifies, on_read=self._count))
-        self._all = found
-        self._summarize(found)
+                self._all.append(Timeline(path, verifies=verifies, on_read=self._count))
+        self.mix = find_mix(self._all)
+        self._summarize(self._all)
 
     def only(self, chosen: list[Timeline]) -> Survey:
         """As if the folder had only these timelines, and those that are too damaged to tell their history."""
@@ -59,7 +59,6 @@ class Survey:
         self.histories = find_histories(found)
         self.spans = [span for timeline in found for span in timeline.spans]
         self.damage = [line for timeline in found for line in timeline.damage]
-        self.mix = find_mix(found)
         self.reaches_end = bool(found) and found[-1].reaches_end
         if self.reaches_end and self.lacks_last_files and self.spans[-1].segments and found[-1].path != self.folder:
             last = self.spans[-1].segments[-1]

@@ -14,7 +14,7 @@ from typing import Final
 
 from cluster.storage.failures import DataCorrupt
 from etcdpy.recovery.archive.alarms import KnownAlarms, alarms_in_rows
-from etcdpy.recovery.archive.bases import BASE, read_base, write_base
+from etcdpy.recovery.archive.bases import BASE, read_base, rewrite_header
 from etcdpy.recovery.archive.feed import UNUSABLE_BASE, Batch, Feed, FeedError, SavedBase
 from etcdpy.recovery.archive.folder import Survey, timelines
 from etcdpy.recovery.archive.retention import needs_base, prune, segment_length
@@ -33,7 +33,6 @@ POLL_SECONDS: Final = 0.1
 RETRY_SECONDS: Final = 0.25
 IDLE_RECORD: Final = SECOND // 3
 """Without new entries, a record says this often that nothing has changed."""
-CLOCKS_APART: Final = 300 * SECOND
 BASE_SECONDS: Final = 2.0
 """For so long, a new base waits for the log to reach it, and a stop for a new base."""
 
@@ -57,14 +56,11 @@ class Follower:
         self._clock = WallClock()
         self._writer: Writer | None = None
         self._last: Timeline | None = None  # the newest readable one, as it was when the writer began
-        self._state = ""
-        self._are_clocks_apart = False
+        self._states: dict[str, str] = {}
         self._stopped = threading.Event()
         self._maintenance = threading.Thread(target=self._maintain, daemon=True)
         self._wake_maintenance = threading.Event()
-        self._last_alarms: dict[Path, int] = {}  # for a timeline, the last entry that has raised or disarmed CORRUPT
         self._known_alarms = KnownAlarms()
-        self._searched: Path | None = None  # the timeline whose earlier log was searched for such entries
 
     def run(self) -> None:
         """Returns after a KeyboardInterrupt. Raises CannotSave, InvalidSnapshot, and OSError for an unusable folder."""
@@ -93,14 +89,13 @@ class Follower:
             self._writer = None
             self._enter(f"Warning: cannot write to {self._folder}, retrying: {error.strerror or error}")
             return _backoff(begun)
-        clocks = ". Warning: its clock differs from this machine's, which gives the backup its times"
-        self._enter(f"Following {self.endpoints.feeds[0].endpoint.url}{clocks if self._are_clocks_apart else ''}")
+        self._enter(f"Following {self.endpoints.feeds[0].endpoint.url}")
         return POLL_SECONDS if is_current else 0
 
-    def _enter(self, state: str) -> None:
-        if state != self._state:
-            self._state = state
+    def _enter(self, state: str, job: str = "follow") -> None:
+        if state and state != self._states.get(job):
             self._tell(state)
+        self._states[job] = state
 
     def _advance(self) -> bool:
         """Returns whether the archive is current."""
@@ -143,10 +138,10 @@ class Follower:
         if rows or point.time - writer.point.time >= IDLE_RECORD:
             writer.append(point, rows)
             self.current_at = point.time
-        for index, _ in alarms_in_rows(point, rows):
-            self._last_alarms[writer.timeline] = index
+        if any(alarms_in_rows(point, rows)):
             self._wake_maintenance.set()
-        self._are_clocks_apart = abs(batch.head.wall_ns // 1000 - batch.received) > CLOCKS_APART
+        warning = "Warning: the member's clock differs from this machine's, which gives the backup its times"
+        self._enter(warning if abs(batch.head.wall_ns // 1000 - measure(batch).time) > CLOCK_STEP else "", "clocks")
         return batch.is_current
 
     def _begin_timeline(self, source: Source, old: Label) -> None:
@@ -181,7 +176,7 @@ class Follower:
         try:
             read_base(path, verifies=True)
         except DataCorrupt:  # only a missing or damaged file is replaced
-            write_base(base.file, base.file, base.header._replace(label=label, followed=followed))
+            rewrite_header(base.file, base.header._replace(label=label, followed=followed))
             self._claim.publish(base.file, path)
         finally:
             base.file.unlink(missing_ok=True)
@@ -205,7 +200,6 @@ class Follower:
 
     def _maintain(self) -> None:
         seconds = min(1.0, self._segment_length / SECOND)
-        warnings: dict[str, str] = {}
         while True:
             self._wake_maintenance.wait(seconds)
             self._wake_maintenance.clear()
@@ -213,21 +207,20 @@ class Follower:
                 return
             seconds = self._segment_length / SECOND
             for name, job in (("delete old files", self._prune), ("save a new base", self._renew_base)):
-                begun, warning = time.monotonic(), ""
+                begun = time.monotonic()
                 try:
                     job()
+                    self._enter("", name)
                 except (OSError, DataCorrupt, NoMember, InvalidSnapshot) as error:
-                    warning = f"Warning: cannot {name}: {error}"
+                    self._enter(f"Warning: cannot {name}: {error}", name)
                     if isinstance(error, NoMember):
                         seconds = min(seconds, _backoff(begun))
-                if warning and warning != warnings.get(name):
-                    self._tell(warning)
-                warnings[name] = warning
 
     def _survey(self) -> Survey:
         """Without later subfolders, which somebody has copied here: they must not displace the present one."""
         survey, last = Survey(self._folder, verifies=False), self._last
         self.histories = len(survey.histories)
+        self._known_alarms.keep_only(segment for one in survey.timelines for segment in one.segments)
         return survey.only([one for one in survey.timelines if last and one.path <= last.path])
 
     def _prune(self) -> None:
@@ -238,8 +231,10 @@ class Follower:
         if writer is None:
             return
         survey, history = self._survey(), writer.label.history
-        alarm_index = self._last_alarm(survey, writer.timeline)
-        if not needs_base(survey, self._keep, alarm_index):
+        follows_alarm = any(
+            any(self._known_alarms.in_log(span.segments, span.bases[-1].raft_index)) for span in survey.spans[-1:]
+        )
+        if not (follows_alarm or needs_base(survey, self._keep)):
             return
         base = ask(self._feeds_for_bases, lambda feed: feed.save_base(file, writer.point.cursor, history, no_progress))
         if self._writer is not writer:
@@ -250,17 +245,8 @@ class Follower:
             if self._stopped.wait(POLL_SECONDS / 4):
                 break
         self._add_base(base, writer.timeline, writer.label, max(writer.point.time, measure(base.batch).time))
-        if survey.reaches_end and survey.spans[-1].bases[-1].raft_index < alarm_index:
+        if follows_alarm:
             self._tell(f"Saved a new base at revision {base.header.head.revision}, because of the alarm CORRUPT")
-
-    def _last_alarm(self, survey: Survey, timeline: Path) -> int:
-        """An earlier run may have ended between an alarm and its base."""
-        if self._searched != timeline and survey.reaches_end:
-            span = survey.spans[-1]
-            if found := [index for index, _ in self._known_alarms.in_log(span.segments, span.bases[-1].raft_index)]:
-                self._last_alarms.setdefault(span.timeline, found[-1])
-            self._searched = timeline
-        return self._last_alarms.get(timeline, 0)
 
 
 def _backoff(begun: float) -> float:

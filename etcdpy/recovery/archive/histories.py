@@ -1,18 +1,21 @@
 """Sorts the timelines of a folder into histories.
 
 A folder may have the backups of several clusters: the real one, one that came back empty, a drill's. Each file has the
-id of its history (`cluster/members/cluster_version.py`), and other ids mean other histories. So does a log that goes
-back, because a copy of a member's files has the id, too. Before version 0.7 there is no id, and only the log counts.
+id of its history (`cluster/members/cluster_version.py`), and other ids mean other histories. So does a log that has
+diverged, because a copy of a member's files has the id, too. Before version 0.7 there is no id: only the log counts.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import pairwise
+from operator import ne
 from typing import Final
 
 from cluster.committed_log import Cursor
-from etcdpy.recovery.archive.timeline import Mark, Timeline
+from cluster.storage.failures import DataCorrupt
+from etcdpy.recovery.archive.timeline import Mark, Segment, Timeline
 from etcdpy.server.v2.store.store import RESTORED_INDEX_STEP
 
 STAMP_STEP_BACK_NS: Final = 10**9
@@ -47,7 +50,8 @@ def _continues(older: Timeline, newer: Timeline) -> bool:
     if older.label.branch != newer.label.branch or not _may_lead_to(last.cursor, first.cursor):
         return False
     if older.label.history:
-        return older.label.history == newer.label.history
+        has_diverged = any(header.terms.rules_out(*last.cursor[1:]) for header in newer.headers.values())
+        return older.label.history == newer.label.history and not has_diverged
     return 0 <= first.revision - last.revision < RESTORED_INDEX_STEP // 2  # a restore makes the revision jump
 
 
@@ -59,9 +63,17 @@ def _contradiction(timeline: Timeline) -> tuple[Mark, Mark] | None:
         if one.label != other.label:
             return one, other
     for before, after in pairwise(timeline.segments):
-        if before.first != after.first and before.last.cursor.raft_index > after.first.cursor.raft_index:
-            return before.mark(before.last), after.mark(after.first)
+        overlaps = before.last.cursor.raft_index > after.first.cursor.raft_index
+        if overlaps and (before.first != after.first or _have_other_entries(before, after)):
+            return before.marks()[-1], after.marks()[0]
     return None
+
+
+def _have_other_entries(*copies: Segment) -> bool:
+    entries = [(row[1:] for record in one.records() for row in record.rows()) for one in copies]
+    with suppress(DataCorrupt):  # a restore reports it
+        return any(map(ne, *entries))
+    return False
 
 
 def _may_lead_to(one: Cursor, other: Cursor) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any
@@ -35,25 +36,27 @@ class Stop(Exception):
 
 class Playback:
     """Implements `cluster.state_machine.StateMachine` around `machine`. `time` is the wall clock of the state, and
-    `stamp_ns` its cluster time. `steps` counts those that are applied.
+    `stamp_ns` its cluster time. `steps` counts those that are applied. At a time `until`, the clock of `follow` was
+    `clock_lead` ahead of that of the base's member.
 
     The replay is compared with what `follow` has recorded. `mismatch` describes the first difference, and
     `compared_revision` is the last recorded revision that it has passed."""
 
     def __init__(self, span: Span, base: Base, progress: Progress, store: Store | None = None) -> None:
+        gc.collect()  # frees the state of an earlier playback, so that the memory needn't hold two
         self.machine = StateMachine(store or Store())
         self.time = base.time
         self.stamp_ns = 0
-        self.steps = self.compared_revision = 0
+        self.steps = self.compared_revision = self.clock_lead = 0
         self.mismatch = ""
         self.after_load: Callable[[], None] = lambda: None
         self.after_step: Callable[[], None] = lambda: None
-        self._span = span
+        self.span = span
         self._base = base
         self._progress = progress
         self._max_steps: int | None = None
 
-    def run(self, *, until: int | None = None, steps: int | None = None, index: int | None = None) -> None:
+    def run(self, *, until: int | None = None, steps: int | None = None, index: int | None = None) -> Playback:
         """Up to a time, a number of steps, or a Raft index. Raises DataCorrupt, InvalidSnapshot, OSError."""
         self._max_steps = steps
         read_base(self._base.path, verifies=True)  # the stores would report damage as a fault of their own format
@@ -65,6 +68,7 @@ class Playback:
                 replay(saved, entries, self, ClusterVersion(__version__, since))
         except ProgramTooOld as error:
             raise InvalidSnapshot(str(error)) from None
+        return self
 
     def _entries(self, applied_term: int, until: int | None, last_index: int | None) -> Iterator[Entry]:
         applied, before = self._base.raft_index, None
@@ -84,11 +88,12 @@ class Playback:
                 self._compare_revision(before, point)
             before = point
             if until is not None and point.time >= until:
-                self.time = until
+                self.time, head = until, self._base.header.head
+                self.clock_lead = point.offset - (head.wall_ns - head.cluster_ns) // 1000
                 if applied_term == point.cursor.term:  # otherwise, the cluster may have been down
                     self.stamp_ns = max(self.stamp_ns, (until - point.offset) * 1000)
                 return
-        self.time = self._span.last.time
+        self.time = self.span.last.time
 
     def _compare_with_base(self, entry: Entry) -> None:
         cursor = self._base.header.cursor
@@ -107,7 +112,7 @@ class Playback:
     def _records(self) -> Iterator[tuple[Point, list[Row]]]:
         """A checksum covers only its own record, so it doesn't show that another one is missing or repeated."""
         done = 0
-        for segment in self._span.segments:
+        for segment in self.span.segments:
             index = segment.first.cursor.raft_index
             for record in segment.records() if segment.last.cursor.raft_index >= self._base.raft_index else ():
                 self._progress("Replaying the log", done := done + len(record.packed_rows), 0)

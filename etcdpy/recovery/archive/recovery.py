@@ -5,21 +5,21 @@ The result is a state that the cluster has had, with a line for each thing that 
 
 from __future__ import annotations
 
-import gc
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from itertools import pairwise
+from operator import attrgetter
 from pathlib import Path
 
 from cluster.storage.failures import DataCorrupt
 from etcdpy.recovery.archive.folder import Survey
 from etcdpy.recovery.archive.playback import Playback, Stop
-from etcdpy.recovery.archive.segments import OPEN
+from etcdpy.recovery.archive.segments import CLOCK_STEP, OPEN
 from etcdpy.recovery.archive.timeline import Base, Span
 from etcdpy.recovery.archive.trust import Trust
-from etcdpy.recovery.history_choice import THE_END, Until, choose
-from etcdpy.recovery.moments import show
+from etcdpy.recovery.history_choice import Until, choose
+from etcdpy.recovery.moments import SECOND, show
 from etcdpy.recovery.snapshot_file import InvalidSnapshot
 from etcdpy.server.etcd_files.snapshot.file import Progress
 from etcdpy.server.member.state_machine import StateMachine
@@ -34,10 +34,10 @@ def load_archive(
     progress: Progress,
     tell: Callable[[str], object],
     verifies: bool = True,
-    on_history: Callable[[Survey], object] = bool,
+    on_span: Callable[[Span], object] = bool,
 ) -> StateMachine:
     """The state with which a new cluster begins. `tell` gets its time, warnings, and what is lost. Without `verifies`,
-    a base that may differ from the cluster's state is used all the same. `on_history` gets the part of the folder
+    a base that may differ from the cluster's state is used all the same. `on_span` gets the part of the folder
     that the state is from. Raises InvalidSnapshot and OSError."""
     survey, playback = Survey(folder, verifies=False), None
     lines: list[str] = []
@@ -49,7 +49,12 @@ def load_archive(
         playback = play(survey, until, progress, lines.append, verifies=verifies)
     for line in (*(f"Warning: a file is damaged or missing: {one}" for one in survey.damage), *lines):
         tell(line)
-    on_history(choose(survey, until, partial(_describe_keys, progress)))
+    on_span(playback.span)
+    if abs(lead := playback.clock_lead) > CLOCK_STEP:
+        tell(
+            f"Warning: the backup's times are from the clock of `follow`, which was {abs(lead) / SECOND:.0f} s"
+            f" {'ahead of' if lead > 0 else 'behind'} a member's. Check the time with `snapshot log`."
+        )
     machine, keys = playback.machine, playback.machine.v3.store.keys
     tell(
         f"Used the state of {show(playback.time)}: {len(keys.living)} v3 keys at revision {keys.revision},"
@@ -88,8 +93,7 @@ def play(
             playback = replay()
             if not (doubt := playback.mismatch):
                 return playback
-            del playback
-            gc.collect()  # so that the memory needn't hold two states
+            del playback  # for its memory
         if not verifies:
             tell(f"Warning: the restored keys may differ from the cluster's. {base.path} is the base, but {doubt}.")
             return replay()
@@ -107,22 +111,19 @@ def play(
 
 
 def _describe_keys(progress: Progress, history: Survey) -> str:
-    gc.collect()  # frees the state of the previous history
     for span in history.spans[-1:]:
         for base in reversed(span.bases):
             with suppress(DataCorrupt, InvalidSnapshot):
-                return f"{_replay(span, base, THE_END, progress).machine.count_keys()} keys"
+                return f"{Playback(span, base, progress).run().machine.count_keys()} keys"
     return "damaged"
 
 
 def _starts(survey: Survey, until: Until, tell: Callable[[str], object]) -> tuple[Span, list[Base]]:
     """The bases from which the log leads to the wanted state. There is at least one."""
     if until.time is not None:
-        span = _span_with(survey, until.time, "time", show, lambda one: (one.first.time, one.last.time))
-        return span, [base for base in span.bases if base.time <= until.time]
+        return _starts_for(survey, until.time, "time", show)
     if until.revision is not None:
-        span = _span_with(survey, until.revision, "revision", str, _revisions)
-        return span, [base for base in span.bases if base.revision <= until.revision]
+        return _starts_for(survey, until.revision, "revision", str)
     span = survey.spans[-1]
     end = show(span.last.time)
     if not survey.reaches_end:
@@ -136,18 +137,9 @@ def _starts(survey: Survey, until: Until, tell: Callable[[str], object]) -> tupl
     return span, span.bases
 
 
-def _revisions(span: Span) -> tuple[int, int]:
-    """The first base may be from a member that differed, so its revision needn't be the lowest."""
-    return min(base.revision for base in span.bases), span.last_revision
-
-
 def _replay(span: Span, base: Base, until: Until, progress: Progress) -> Playback:
-    steps, mismatch = None, ""
-    if until.revision is not None:
-        steps, mismatch = _count_steps(span, base, until.revision, progress)
-        gc.collect()  # frees the state of that playback
-    playback = Playback(span, base, progress)
-    playback.run(until=until.time, steps=steps)
+    steps, mismatch = (None, "") if until.revision is None else _count_steps(span, base, until.revision, progress)
+    playback = Playback(span, base, progress).run(until=until.time, steps=steps)
     playback.mismatch = playback.mismatch or mismatch
     return playback
 
@@ -165,8 +157,7 @@ def _count_steps(span: Span, base: Base, revision: int, progress: Progress) -> t
             raise Stop
 
     trial.after_step = count
-    trial.run()
-    reached = trial.machine.v3.store.revision
+    reached = trial.run().machine.v3.store.revision
     return steps, trial.mismatch or (f"its replay ends at revision {reached}" if reached < revision else "")
 
 
@@ -186,16 +177,20 @@ def trusted_spans(survey: Survey, progress: Progress, tell: Callable[[str], obje
     return spans
 
 
-def _span_with(
-    survey: Survey, wanted: int, kind: str, text: Callable[[int], str], ends: Callable[[Span], tuple[int, int]]
-) -> Span:
-    found = [span for span in survey.spans if ends(span)[0] <= wanted <= ends(span)[1]]
+def _starts_for(survey: Survey, wanted: int, kind: str, text: Callable[[int], str]) -> tuple[Span, list[Base]]:
+    """`kind` names a field of bases and points. A base from a member that differed may have any revision."""
+    value, found, limits = attrgetter(kind), [], []
+    for span in survey.spans:
+        first, last = min(map(value, span.bases)), max(value(span.last), value(span.bases[-1]))
+        limits += [first, last]
+        if first <= wanted <= last:
+            found.append(span)
     if kind == "time" and len({span.timeline for span in found}) > 1:
         choice = ", ".join(str(span.timeline) for span in found)
         raise _refusal(survey, f"the clock has passed {text(wanted)} twice: restore one of {choice}")
     if found:
-        return found[-1]
-    limits = sorted(end for span in survey.spans for end in ends(span))
+        return found[-1], [base for base in found[-1].bases if value(base) <= wanted]
+    limits.sort()
     nearest = [end for end in limits if end < wanted][-1:] + [end for end in limits if end > wanted][:1]
     offer = " and ".join(map(text, nearest))
     raise _refusal(survey, f"{kind} {text(wanted)} is not in the backup. The nearest that can be restored: {offer}")

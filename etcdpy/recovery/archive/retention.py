@@ -37,9 +37,8 @@ def segment_length(keep: int) -> int:
     return min(keep // 4, SEGMENT_LENGTH)
 
 
-def needs_base(survey: Survey, keep: int, alarm_index: int) -> bool:
-    """`alarm_index` is that of the last entry that has raised or disarmed CORRUPT."""
-    if not survey.reaches_end or survey.spans[-1].bases[-1].raft_index < alarm_index:
+def needs_base(survey: Survey, keep: int) -> bool:
+    if not survey.reaches_end:
         return True
     span = survey.spans[-1]
     base, log_bytes = span.bases[-1], 0
@@ -67,9 +66,7 @@ def prune(survey: Survey, keep: int, alarms: KnownAlarms | None = None) -> None:
     bases = [base for base in span.bases if base.time <= time]
     if limit and limit[0] is span:
         bases = bases[sum(base.time <= limit[1] for base in bases) - 1 :]
-    alarms = alarms or KnownAlarms()
-    alarms.keep_only(segment for timeline in survey.timelines for segment in timeline.segments)
-    trust = Trust(survey, no_progress, alarms)
+    trust = Trust(survey, no_progress, alarms or KnownAlarms())
     _delete_before(survey, span, next((one for one in reversed(bases[1:]) if not trust.doubt(one)), bases[0]), time)
 
 
@@ -96,7 +93,7 @@ def _delete_before(survey: Survey, span: Span, base: Base, oldest: int) -> None:
     starts = (one for one in reversed(span.segments) if one.first.cursor.raft_index <= base.raft_index)
     first = next(one for one in starts if one.first.time <= oldest)
     timelines = [one.path for one in survey.timelines if one.path < span.timeline]
-    bases = [path for index, path in numbered(span.timeline, BASE).items() if index < base.raft_index]
+    bases = [path for path in numbered(span.timeline, BASE) if int(path.stem) < base.raft_index]
     if bases or timelines:
         read_base(base.path, verifies=True)
     shutil.rmtree(survey.folder / _DELETED, ignore_errors=True)

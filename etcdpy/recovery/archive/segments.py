@@ -64,9 +64,6 @@ class End(Enum):
     CONTINUED = b"\xc2"
 
 
-_ENDS: Final = {end.value: end for end in End}
-
-
 class Point(NamedTuple):
     """The entries up to `cursor` are all up to `time`, and reach at least the v3 `revision`. In the cursor's term, the
     wall clock is `offset` microseconds ahead of cluster time."""
@@ -78,13 +75,14 @@ class Point(NamedTuple):
 
 
 class Record(NamedTuple):
+    label: Label
     point: Point
     packed_rows: bytes
     end_offset: int
 
     @property
     def end(self) -> End | None:
-        return _ENDS.get(self.packed_rows) if len(self.packed_rows) == 1 else None
+        return next((end for end in End if end.value == self.packed_rows), None)
 
     def rows(self) -> list[Row]:
         return msgpack.unpackb(self.packed_rows) or []
@@ -101,19 +99,12 @@ def encode(point: Point, rows: Sequence[Row] | End) -> bytes:
     return _FRAME.pack(len(body), crc32(len(body).to_bytes(4, "little")), crc32(body)) + body
 
 
-def read_label(path: Path) -> Label:
-    """Raises the errors of `records`."""
-    with _open(path) as file:
-        return _read_label(file)
-
-
 def records(path: Path, *, only_ends: bool = False) -> Iterator[Record]:
     """At least one. An open file may end with a torn write. With `only_ends`, the middle of a finished file is skipped.
     Raises DataCorrupt, OSError, and InvalidSnapshot for a later version."""
     with _open(path) as file:
-        _read_label(file)
-        last = None
-        while record := _read(file):
+        label, last = _read_label(file), None
+        while record := _read(file, label):
             yield record
             if record.end is not None:
                 if path.suffix == FINISHED and file.read(1):
@@ -151,7 +142,7 @@ def _read_label(file: BinaryIO) -> Label:
     return Label(*layout.unpack(packed))
 
 
-def _read(file: BinaryIO) -> Record | None:
+def _read(file: BinaryIO, label: Label) -> Record | None:
     """None at the end. Each record is synced before the next one is written, so a crash tears only the last."""
     offset, frame = file.tell(), file.read(_FRAME.size)
     if len(frame) < _FRAME.size:
@@ -163,7 +154,7 @@ def _read(file: BinaryIO) -> Record | None:
             return None
         if crc32(body) == of_body:
             fields = _POINT.unpack_from(body)
-            return Record(Point(Cursor(*fields[:4]), *fields[4:]), body[_POINT.size :], file.tell())
+            return Record(label, Point(Cursor(*fields[:4]), *fields[4:]), body[_POINT.size :], file.tell())
     while piece := file.read(len(_ZEROS)):  # a crash can leave any number of zeros
         if not _ZEROS.startswith(piece):
             raise DataCorrupt(file.name, offset, "checksum mismatch")

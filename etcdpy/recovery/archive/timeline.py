@@ -8,14 +8,15 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
+from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
 from cluster.committed_log import Cursor
 from cluster.storage.failures import DataCorrupt
 from etcdpy.recovery.archive.bases import BASE, BaseHeader, read_base
-from etcdpy.recovery.archive.segments import FINISHED, OPEN, End, Label, Point, Record, read_label, records
+from etcdpy.recovery.archive.segments import FINISHED, OPEN, End, Label, Point, Record, records
 from etcdpy.recovery.moments import show
 from etcdpy.recovery.snapshot_file import InvalidSnapshot
 
@@ -29,8 +30,8 @@ class Segment(NamedTuple):
     last: Point
     end: End | None
 
-    def mark(self, point: Point) -> Mark:
-        return Mark(point.cursor, point.time, point.revision, self.label, self.path)
+    def marks(self) -> list[Mark]:
+        return [Mark(one.cursor, one.time, one.revision, self.label, self.path) for one in (self.first, self.last)]
 
     def records(self) -> Iterator[Record]:
         """Up to `last`, because the file may have grown since. Raises the errors of `segments.records`."""
@@ -87,28 +88,20 @@ class Mark(NamedTuple):
     path: Path
 
 
-def numbered(timeline: Path, *suffixes: str) -> dict[int, Path]:
-    """If a number has files with several suffixes, the last suffix counts."""
+def numbered(timeline: Path, *suffixes: str) -> list[Path]:
+    """In the order of their numbers, and then of the suffixes."""
     files = [path for path in timeline.iterdir() if path.suffix in suffixes and path.stem.isdecimal()]
-    files.sort(key=lambda path: (int(path.stem), suffixes.index(path.suffix), path))
-    return {int(path.stem): path for path in files}
+    return sorted(files, key=lambda path: (int(path.stem), suffixes.index(path.suffix)))
 
 
 def log_files(timeline: Path) -> list[Path]:
     """A copy of the archive may still have the open form of a file that is finished by now."""
-    return list(numbered(timeline, OPEN, FINISHED).values())
-
-
-def _longer_open_forms(timeline: Path) -> Iterator[Path]:
-    """An open form is usually an old copy. If it is longer, a drill may have finished its own copy of the file."""
-    for path in numbered(timeline, OPEN).values():
-        with suppress(FileNotFoundError):
-            if path.stat().st_size > path.with_suffix(FINISHED).stat().st_size:
-                yield path
+    return numbered(timeline, OPEN, FINISHED)
 
 
 class Timeline:
     """`spans` and `marks` have the oldest first. `segments` has all readable log files, also those without a base.
+    `headers` also has those of damaged bases, which still tell their history.
     `damage` has a line for each damaged or missing file."""
 
     def __init__(self, path: Path, *, verifies: bool, on_read: Callable[[Path], object] = bool) -> None:
@@ -117,13 +110,16 @@ class Timeline:
         self.damage: list[str] = []
         self._damaged: list[Path] = []
         self._on_read = on_read
-        headers, unusable = self._read_bases(verifies)  # first, because `follow` adds a base after the log up to it
+        self.headers: dict[Path, BaseHeader] = {}
+        whole = list(self._read_bases(verifies))  # first, because `follow` adds a base after the log up to it
         self.segments = self._read_log(verifies)
+        marks = [mark for segment in self.segments for mark in segment.marks()]
         points = sorted((point for one in self.segments for point in (one.first, one.last)), key=_place)
-        marks = [_mark_of_base(file, header, points) for file, header in headers.items()]
-        marks += [one.mark(point) for one in self.segments for point in (one.first, one.last)]
-        self.marks = sorted(marks, key=lambda mark: (mark.cursor.raft_index, mark.time))
-        self.spans = self._find_spans({file: header for file, header in headers.items() if file not in unusable})
+        for file, header in self.headers.items():  # a base of release 0.5 has only the time of its member's clock
+            time = header.followed or _time_in(points, header) or header.time
+            marks.append(Mark(header.cursor, time, header.head.revision, header.label, file))
+        self.marks = sorted(marks, key=_place)
+        self.spans = self._find_spans(sorted(whole, key=lambda base: base.raft_index))
         if not numbered(path, BASE):
             self.damage.append(f"{path}: the base snapshot is missing")
 
@@ -147,61 +143,49 @@ class Timeline:
             newer += [path for path in damaged if path.suffix != BASE and int(path.stem) >= first_unread]
         return not newer
 
-    def _read_bases(self, verifies: bool) -> tuple[dict[Path, BaseHeader], set[Path]]:
-        """Also returns the bases that are damaged after their header, which still tells the history they are from."""
-        headers, unusable = {}, set()
-        for path in numbered(self.path, BASE).values():
+    def _read_bases(self, verifies: bool) -> Iterator[Base]:
+        for path in numbered(self.path, BASE):
             with self._reading(path):
-                headers[path] = read_base(path, verifies=False)
+                header = self.headers[path] = read_base(path, verifies=False)
                 if verifies:
-                    unusable.add(path)
                     read_base(path, verifies=True)
-                    unusable.remove(path)
-        return dict(sorted(headers.items(), key=lambda item: item[1].cursor.raft_index)), unusable
+                yield Base(path, header.cursor.raft_index, header.head.revision, header.time, header)
 
     def _read_log(self, verifies: bool) -> list[Segment]:
+        """Also the open form of a finished file: a drill may have finished its own copy of it."""
         segments = []
-        for path in (*log_files(self.path), *_longer_open_forms(self.path)):
+        for path in log_files(self.path):
             ends: list[Record] = []
             with self._reading(path):
-                label = read_label(path)
                 for record in records(path, only_ends=not verifies):
                     ends[1:] = [record]
             if ends:
-                segments.append(Segment(path, label, ends[0].point, ends[-1].point, ends[-1].end))
+                segments.append(Segment(path, ends[0].label, ends[0].point, ends[-1].point, ends[-1].end))
         return sorted(segments, key=lambda one: (_place(one.first), _place(one.last), one.end is not None))
 
     def _runs(self) -> list[list[Segment]]:
         """Chains the files. Of two copies of one file, the longer one counts."""
-        runs: list[list[Segment]] = []
-        for segment in self.segments:
-            previous = runs[-1][-1] if runs else None
-            if previous is not None and previous.last == segment.first:
+        runs = [[first] for first in self.segments[:1]]
+        for previous, segment in pairwise(self.segments):
+            if previous.last == segment.first:
                 runs[-1].append(segment)
-            elif previous is not None and previous.first == segment.first:
+            elif previous.first == segment.first:
                 runs[-1][-1] = segment
             else:
-                if previous is not None:
-                    self.damage.append(f"{segment.path}: the log before this file is incomplete")
+                self.damage.append(f"{segment.path}: the log before this file is incomplete")
                 runs.append([segment])
         return runs
 
-    def _find_spans(self, headers: dict[Path, BaseHeader]) -> list[Span]:
-        spans, alone = [], dict(headers)
+    def _find_spans(self, whole: list[Base]) -> list[Span]:
+        spans = []
         for run in self._runs():
             points = [run[0].first, *(segment.last for segment in run)]
-            bases = [
-                _base(path, header, _time_in(points, header))
-                for path, header in headers.items()
-                if _is_among(points, header)
-            ]
-            if bases:
+            if bases := [one._replace(time=time) for one in whole if (time := _time_in(points, one.header))]:
                 spans.append(Span(bases, run))
-            for base in bases:
-                alone.pop(base.path, None)
-        for path, header in alone.items():
-            self.damage.append(f"{path}: the log after this base, of {show(header.time)}, is missing")
-            spans.append(Span([_base(path, header, header.time)], []))
+        continued = {base.path for span in spans for base in span.bases}
+        for base in (one for one in whole if one.path not in continued):
+            self.damage.append(f"{base.path}: the log after this base, of {show(base.time)}, is missing")
+            spans.append(Span([base], []))
         return sorted(spans, key=lambda span: _place(span.last))
 
     @contextmanager
@@ -219,27 +203,15 @@ class Timeline:
                 self._damaged.append(path)
 
 
-def _place(point: Point) -> tuple[int, int]:
+def _place(point: Point | Mark) -> tuple[int, int]:
     return point.cursor.raft_index, point.time
 
 
-def _is_among(points: list[Point], header: BaseHeader) -> bool:
-    return bool(points) and points[0].cursor.raft_index <= header.cursor.raft_index <= points[-1].cursor.raft_index
-
-
-def _time_in(points: list[Point], header: BaseHeader) -> int:
-    """A time at which the log has reached the base. `points` are the ends of the log files."""
+def _time_in(points: list[Point], header: BaseHeader) -> int | None:
+    """A time at which the log has reached the base, if it has its entry. `points` are the ends of the log files."""
+    if not (points and points[0].cursor.raft_index <= header.cursor.raft_index <= points[-1].cursor.raft_index):
+        return None
     place = bisect_left(points, header.cursor.raft_index, key=lambda point: point.cursor.raft_index)
     if place and points[place - 1].time < header.followed < points[place].time:
         return header.followed
     return points[place].time
-
-
-def _mark_of_base(path: Path, header: BaseHeader, points: list[Point]) -> Mark:
-    """A base of release 0.5 has only the time of its member's clock, so the log's time is better."""
-    time = _time_in(points, header) if _is_among(points, header) and not header.followed else header.time
-    return Mark(header.cursor, time, header.head.revision, header.label, path)
-
-
-def _base(path: Path, header: BaseHeader, time: int) -> Base:
-    return Base(path, header.cursor.raft_index, header.head.revision, time, header)

@@ -10,13 +10,12 @@ Then `follow` takes a base from m2. If Monday's base and the log lead to that st
 
 from __future__ import annotations
 
-import gc
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import NamedTuple
+from itertools import dropwhile
 
 from cluster.storage.failures import DataCorrupt
-from etcdpy.recovery.archive.alarms import KnownAlarms, alarms_in_log
+from etcdpy.recovery.archive.alarms import KnownAlarms
 from etcdpy.recovery.archive.bases import named_in
 from etcdpy.recovery.archive.folder import Survey
 from etcdpy.recovery.archive.playback import Playback
@@ -25,25 +24,17 @@ from etcdpy.server.etcd_files.snapshot.file import Progress
 from etcdpy.server.member.corruption_check import UNKNOWN_MEMBER, is_named
 
 
-class _Raised(NamedTuple):
-    """`place` has the position of the timeline in the survey, and the Raft index."""
-
-    place: tuple[int, int]
-    member: int
-
-
 class Trust:
     """The methods raise DataCorrupt, InvalidSnapshot, OSError."""
 
     def __init__(self, survey: Survey, progress: Progress, known: KnownAlarms | None = None) -> None:
         self._timelines = survey.all_timelines  # a timeline that is restored alone may have its alarm in a later one
         self._progress = progress
-        self._alarms_in_log = known.in_log if known else alarms_in_log
-        self._found: dict[int, tuple[tuple[int, int], list[_Raised]]] = {}  # by cluster id: from where on, and what
+        self._alarms = known or KnownAlarms(skips_damage=False)
 
     def doubt(self, base: Base) -> str:
         """Why the alarms cast doubt on it, or an empty text. Reads the whole log after it."""
-        named = [*named_in(base.path, base.header), *(one.member for one in self._raised_after(base))]
+        named = [*named_in(base.path, base.header), *(member for _, member in self._raised_after(base))]
         if not is_named(base.header.member, named):
             return ""
         if base.header.member in set(named) - {UNKNOWN_MEMBER}:
@@ -61,37 +52,24 @@ class Trust:
         """Two bases of one member agree with each other, even if it differs. After an alarm, no such member gives a
         base without doubt."""
         members = {base.header.member, witness.header.member} - {UNKNOWN_MEMBER}
-        is_after_alarm = any(one.place <= self._place(witness) for one in self._raised_after(base))
+        is_after_alarm = any(index <= witness.raft_index for index, _ in self._raised_after(base))
         return (len(members) == 2 or is_after_alarm) and not self.doubt(witness)
 
     def _hash(self, span: Span, base: Base, index: int) -> list[int]:
         """That which the members compare."""
-        playback = Playback(span, base, self._progress)
-        playback.run(index=index)
-        found = playback.machine.begin_hash()
+        found = Playback(span, base, self._progress).run(index=index).machine.begin_hash()
         while found.is_open:
             found.step()
-        result = [*found.outline, *found.parts]
-        del playback, found
-        gc.collect()  # so that the memory needn't hold two states
-        return result
+        return [*found.outline, *found.parts]
 
-    def _place(self, base: Base) -> tuple[int, int]:
-        return [timeline.path for timeline in self._timelines].index(base.path.parent), base.raft_index
-
-    def _raised_after(self, base: Base) -> list[_Raised]:
-        place, cluster_id = self._place(base), base.header.cursor.cluster_id
-        if cluster_id not in self._found or place < self._found[cluster_id][0]:
-            self._found[cluster_id] = place, list(self._search(cluster_id, place))
-        return [one for one in self._found[cluster_id][1] if one.place > place]
-
-    def _search(self, cluster_id: int, start: tuple[int, int]) -> Iterator[_Raised]:
-        """Also in later timelines and in the headers of bases, because the entry of the alarm may be in a gap."""
-        for number, timeline in enumerate(self._timelines):
-            if number < start[0] or not timeline.marks or timeline.marks[0].cursor.cluster_id != cluster_id:
-                continue
-            for index, alarm in self._alarms_in_log(timeline.segments, start[1] if number == start[0] else 0):
-                if alarm.raises:
-                    yield _Raised((number, index), alarm.member)
-            for base in (base for span in timeline.spans for base in span.bases):
-                yield from (_Raised((number, base.raft_index), member) for member in base.header.named or ())
+    def _raised_after(self, base: Base) -> Iterator[tuple[int, int]]:
+        """The Raft index and the member of each alarm in its history. Also from later timelines and from the headers
+        of bases, because the entry of the alarm may be in a gap."""
+        for timeline in dropwhile(lambda one: one.path != base.path.parent, self._timelines):
+            is_same_cluster = timeline.marks and timeline.marks[0].cursor.cluster_id == base.header.cursor.cluster_id
+            if is_same_cluster and base.header.label.history in (0, timeline.label.history):
+                in_log = self._alarms.in_log(timeline.segments, base.raft_index)
+                yield from ((index, alarm.member) for index, alarm in in_log if alarm.raises)
+                for later in timeline.headers.values():
+                    if (index := later.cursor.raft_index) > base.raft_index:
+                        yield from ((index, member) for member in later.named or ())

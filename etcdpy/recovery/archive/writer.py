@@ -7,18 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from cluster.storage.disk import RealDisk, opened
-from etcdpy.recovery.archive.segments import (
-    FINISHED,
-    OPEN,
-    End,
-    Label,
-    Point,
-    Row,
-    beginning,
-    encode,
-    read_label,
-    records,
-)
+from etcdpy.recovery.archive.segments import FINISHED, OPEN, End, Label, Point, Row, beginning, encode, records
 from etcdpy.recovery.folder_claim import Claim
 
 SEGMENT_BYTES: Final = 64 << 20
@@ -36,7 +25,6 @@ class Writer:
     def __init__(self, claim: Claim, newest: Path, segment_length: int) -> None:
         """A file is finished when it covers `segment_length` microseconds. Raises DataCorrupt."""
         self.timeline = newest.parent
-        self.label = read_label(newest)
         self._claim = claim
         self._segment_length = segment_length
         self._continue(newest)
@@ -44,7 +32,7 @@ class Writer:
     def _continue(self, path: Path) -> None:
         found = records(path)
         last = next(found)
-        self._begun = last.point.time
+        self.label, self._begun = last.label, last.point.time
         for record in found:
             last = record
         self.point, self._path, self._size = last.point, path, last.end_offset

@@ -8,13 +8,17 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from cluster.codec import unpack_value
+from cluster.members.cluster_version import history_in
 from cluster.storage.failures import DataCorrupt
 from cluster.storage.read_only_disk import ReadOnlyDisk
 from cluster.storage.snapshot_format import SnapshotReader
 from etcdpy.client.v3.values import Item, key_range
-from etcdpy.recovery.archive.folder import Survey, is_archive
+from etcdpy.recovery.archive.folder import is_archive
 from etcdpy.recovery.archive.recovery import load_archive
+from etcdpy.recovery.archive.timeline import Span
 from etcdpy.recovery.history_choice import THE_END, Until
+from etcdpy.recovery.revert.origin import Origin
 from etcdpy.recovery.revert.plan import Entry
 from etcdpy.recovery.snapshot_file import InvalidSnapshot, is_from_etcd, load_for_new_cluster, no_progress
 from etcdpy.server.etcd_files.snapshot import buckets
@@ -26,17 +30,17 @@ _SECOND_NS: Final = 1_000_000_000
 
 
 class Backup:
-    """One state of a cluster. `members` are the ids of that cluster's members, as far as the backup has them."""
+    """One state of a cluster. `origin` identifies that cluster, as far as the backup does."""
 
     def __init__(self, path: Path, until: Until, progress: Progress, tell: Callable[[str], object]) -> None:
         """`tell` gets the reader's lines for the user. Raises InvalidSnapshot, DataCorrupt and OSError."""
-        self.members: set[int] = set()
+        self.origin = Origin()
         self.lacks_v2 = ""
         """The reason why it says nothing about v2. If that counted as an empty store, a revert would delete all."""
         with collector_off():
             if is_archive(path):
                 self._state = load_archive(
-                    path, until, bump_revision=0, progress=progress, tell=tell, on_history=self._inspect_history
+                    path, until, bump_revision=0, progress=progress, tell=tell, on_span=self._inspect_span
                 )
                 return
             if path.is_dir():
@@ -53,21 +57,26 @@ class Backup:
         if from_etcd:
             self._inspect_file_of_etcd(path)
         else:
-            self._read_members([path])
+            self._inspect_snapshot(path)
 
-    def _inspect_history(self, history: Survey) -> None:
-        self._read_members(base.path for span in history.spans for base in span.bases)
-
-    def _read_members(self, snapshots: Iterable[Path]) -> None:
-        for path in snapshots:
+    def _inspect_span(self, span: Span) -> None:
+        """After an upgrade, the log has the id of the history before any base does."""
+        self.origin = Origin(max((segment.label.history for segment in span.segments), default=0))
+        for base in span.bases:
             with suppress(DataCorrupt, OSError):  # the reader has reported damage, and `follow` deletes old bases
-                self.members.update(SnapshotReader(ReadOnlyDisk(), str(path)).snapshot.conf_state.voters)
+                self._inspect_snapshot(base.path)
+
+    def _inspect_snapshot(self, path: Path) -> None:
+        reader = SnapshotReader(ReadOnlyDisk(), str(path))
+        [version] = unpack_value(reader.header)[2:3] or [""]
+        members = self.origin.members.union(reader.snapshot.conf_state.voters)
+        self.origin = Origin(self.origin.history or history_in(version), members)
 
     def _inspect_file_of_etcd(self, path: Path) -> None:
         with path.open("rb") as file:
             opened = SnapshotFile(file, no_progress)
             if buckets.MEMBERS in opened.database.buckets:
-                self.members.update(int(id, 16) for id, _ in opened.items(buckets.MEMBERS))
+                self.origin = Origin(members=frozenset(int(id, 16) for id, _ in opened.items(buckets.MEMBERS)))
             if buckets.V2 not in opened.database.buckets:
                 self.lacks_v2 = "etcd's snapshots have no keys of v2"
             elif opened.has_old_v2:

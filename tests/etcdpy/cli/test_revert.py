@@ -5,7 +5,7 @@ import shlex
 import sys
 import time
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -47,6 +47,10 @@ def after_first_write(act):
     return patch.object(Outcome, "succeed", succeed_and_act)
 
 
+def interrupt():
+    raise KeyboardInterrupt
+
+
 class TestV3(OnAnyServer):
     @pytest.mark.parametrize("prefix", ["-x", "it's $(a) `b` *", "\udcff\x1b[2J%\\", "a\n"])
     def test_any_prefix_stays_text_in_the_terminal_and_in_the_way_back(self, etcd, prefix):
@@ -79,19 +83,17 @@ class TestV3(OnAnyServer):
         assert etcd.get(b"\xff").text == "new"
 
     def test_after_an_interruption_the_printed_command_does_the_rest(self, etcd):
-        def interrupt():
-            raise KeyboardInterrupt
-
         then, expected = fill(etcd, 300), contents(etcd)
         etcd.delete_prefix("/app/")
         with after_first_write(interrupt):
             done = etcdpyctl(f"v3 revert /app/0 /app/ --until-revision {then} --yes")
         assert (done.code, etcd.count(""), "and 100 more" in done.output) == (1, 128, True)
         second = run_last_line(done.errors).output
-        assert ("172 to create" in second, "keep this command" in done.output) == (True, True)
-        assert re.search(f"before this run, at revision {then + 2}.\n.*half reverted.*run the last line", second)
+        assert "172 to create" in second
+        assert f"half-reverted state just before this run, at revision {then + 2}." in second
         assert contents(etcd) == expected
-        run_last_line(done.output)
+        first, _ = re.findall("^etcdpyctl .*", second, re.MULTILINE)
+        assert "did not finish" not in run_last_line(first).output
         assert contents(etcd) == {}
 
     def test_a_write_whose_response_was_lost_is_no_conflict_and_happens_once(self, etcd):
@@ -237,6 +239,24 @@ def test_v2_gets_files_directories_hidden_keys_and_queues_back_and_can_take_that
     assert etcdpyctl("get /app/_hidden").code == 4
     run_last_line(back.output)
     assert tree(etcd) == then | {"/app/later": ("stays", False)}
+
+
+def test_v2_prints_the_way_back_through_all_interrupted_runs(etcd):
+    for _ in range(4):
+        etcd.create_in_order("/app", "old")
+    save()
+    etcd.delete("/app", recursive=True)
+    for _ in range(2):
+        with (
+            after_first_write(Mock(side_effect=UnknownOutcome("lost"))),
+            patch("etcdpy.recovery.revert.v2.ATTEMPTS", 1),
+        ):
+            assert etcdpyctl("revert /app --from db --yes").code == 1
+    *to_the_first, _ = re.findall("^etcdpyctl .*", etcdpyctl("revert app/ --from db --yes").output, re.MULTILINE)
+    assert len(etcd.ls("/app")) == 4
+    for line in to_the_first:
+        run_last_line(line)
+    assert etcdpyctl("ls /app").code == 4
 
 
 def test_v2_keeps_what_was_written_since_the_preview_and_hidden_keys_that_it_cannot_see(etcd):

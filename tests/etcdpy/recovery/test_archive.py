@@ -548,6 +548,32 @@ def test_a_time_that_the_clock_has_skipped_does_not_pass_for_a_time_without_chan
     assert [second_of(tmp_path, time=one * SECOND) for one in (3, 3603, 3606)] == [3, 3, 6]
 
 
+@pytest.mark.parametrize(("fast", "words"), [(120, "120 s ahead of"), (-20, "20 s behind")])
+def test_a_restore_to_a_time_warns_if_the_clocks_of_follow_and_the_member_differed(tmp_path, fast, words):
+    Timeline(tmp_path, 30, member=7, fast=fast).fill(4)
+    assert re.search(f"Warning: .*{words}", report(tmp_path, time=(32 + fast) * SECOND))
+    assert "Warning" not in report(tmp_path, revision=3)
+
+
+def test_an_alarm_in_another_history_casts_no_doubt(tmp_path):
+    Timeline(tmp_path, label=Label(1, 5), member=7).fill(2)
+    Timeline(tmp_path, 50, label=Label(2, 6), member=7).add(Alarm(True, 7, AlarmKind.CORRUPT))
+    assert second_of(tmp_path, time=3 * SECOND) == 3
+
+
+def test_two_forms_of_a_file_with_different_entries_are_two_histories(tmp_path):
+    """The folder was rolled back together with the member, and then copied over its earlier copy."""
+    for name in ("lost", "new"):
+        (tmp_path / name).mkdir()
+    lost, new = (Timeline(tmp_path / name, label=Label(1, 5), member=7) for name in ("lost", "new"))
+    lost.fill(1)
+    new.cluster_ahead += 60
+    new.fill(4)
+    shutil.copytree(new.path, lost.path, dirs_exist_ok=True)
+    with pytest.raises(InvalidSnapshot, match="two histories"):
+        restored(tmp_path / "lost")
+
+
 def test_damage_that_may_hide_a_later_alarm_is_reported(tmp_path):
     timeline = Timeline(tmp_path, member=7).fill(4)
     timeline.add(Alarm(True, 7, AlarmKind.CORRUPT))
