@@ -9,9 +9,9 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import NamedTuple
 
-from etcdpy.base.protocol.history import HISTORY_HEADER
+from etcdpy.base.protocol.history import HISTORY_HEADER, HISTORY_QUERY
 from etcdpy.client import Client, EtcdError
-from etcdpy.client.schemes import VERSION
+from etcdpy.client.http import Request
 
 
 class Origin(NamedTuple):
@@ -32,5 +32,6 @@ class Origin(NamedTuple):
 def read_history(etcd: Client) -> int:
     """The id of the running cluster's history, or 0. It needs no rights."""
     with suppress(EtcdError, ValueError):
-        return int(etcd.run(etcd.session.ask(VERSION)).headers.get(HISTORY_HEADER.lower().encode(), b"0"), 16)
+        response = etcd.run(etcd.session.ask(Request("GET", f"/version?{HISTORY_QUERY}", anonymous=True)))
+        return int(response.headers.get(HISTORY_HEADER.lower().encode(), b"0"), 16)
     return 0

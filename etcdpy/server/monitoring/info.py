@@ -13,7 +13,7 @@ from cluster.members import json_form
 from etcdpy.base.golang import json_values
 from etcdpy.base.golang.json_string import quote
 from etcdpy.base.golang.json_values import JsonError, Object, as_text
-from etcdpy.base.protocol.history import HISTORY_HEADER
+from etcdpy.base.protocol.history import HISTORY_HEADER, HISTORY_QUERY
 from etcdpy.server.cluster_service import ClusterService
 from etcdpy.server.etcd_version import ETCD_VERSION
 from etcdpy.server.http.request import BodyTooLarge, Request
@@ -45,7 +45,7 @@ class Info:
     async def version(self, request: Request) -> Response:
         known = self._cluster.node.status.applied_index > 0
         cluster, storage = (self._cluster.etcd_version,) * 2 if known else ("not_decided", "unknown")
-        headers = f"{HISTORY_HEADER}: {history:x}\r\n" if (history := self._history()) else ""
+        headers = f"{HISTORY_HEADER}: {self._history():x}\r\n" if request.query == HISTORY_QUERY else ""
         return json_response({"etcdserver": ETCD_VERSION, "etcdcluster": cluster, "storage": storage}, headers=headers)
 
     async def members(self, request: Request) -> Response:

@@ -54,7 +54,7 @@ class AppliedStateEqual:
 
     def _compare(self, member: Any, raft_index: int) -> None:
         dump = b"".join(store_snapshot.dump(member.store)) + repr(member.membership.pack()).encode()
-        dump += f"{member.cluster_version} {member.applier.history}".encode()
+        dump += f"{member.cluster_version} {member.applier.history}{member.applier.version.term_starts.pack()}".encode()
         found = zlib.crc32(dump)
         if self._hashes.setdefault(raft_index, found) != found:
             text = f"{member} has another state than others at raft index {raft_index}"
