@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from etcdpy.agent import addresses
@@ -33,5 +33,8 @@ def blocked(probes: Mapping[str, Mapping[str, bool]]) -> list[tuple[str, str]]:
     return [(source, target) for source in probes for target in listening if probes[source].get(target) is False]
 
 
-def cure(source: str, target: str) -> str:
-    return f"open TCP port {addresses.PEER_PORT} from {source} to {target}"
+def cure(source: str, target: str, ports: Sequence[int] = ()) -> str:
+    """Without `ports`, for the peer port."""
+    *others, last = map(str, ports or [addresses.PEER_PORT])
+    named = f"ports {', '.join(others)} and {last}" if others else f"port {last}"
+    return f"open TCP {named} from {source} to {target}"

@@ -18,6 +18,9 @@ from etcdpy.client import EtcdError
 
 ASK_SECONDS: Final = 3.0
 LONGEST_TEXT: Final = 600
+VERSION_WITHOUT_PROBES: Final = "0.6.0"
+OTHERS: Final = "the other hosts"
+NAT_CURE: Final = "if it is behind NAT, start its agent with --advertise-address"
 
 
 class Row(NamedTuple):
@@ -49,6 +52,8 @@ class Facts(NamedTuple):
     reports: Mapping[str, Mapping[str, Any]]
     probes: Mapping[str, Mapping[str, bool]] = MappingProxyType({})
     """By the address of each member whose agent responds: the peer ports that it reaches."""
+    seen_from: str = ""
+    """The address of the host that has gathered them."""
 
 
 def tolerance(voters: int, up: int) -> str:
@@ -94,26 +99,45 @@ def _row_of_member(member: Member, facts: Facts) -> Row:
     row = _row(name, address, "learner" if member.is_learner else "member", facts.reports.get(name))
     response = facts.responses.get(member.address)
     blocked = [firewalls.cure(*pair) for pair in firewalls.blocked(facts.probes) if address in pair]
+    reached_by = {source for source, reaches in facts.probes.items() if reaches.get(address)}
+    closed = _closed_ports(row, facts, responds=response is not None, has_peers=bool(reached_by))
     if blocked and (member.is_learner or not (response or {}).get("leader")):
         problems = [f"the member is cut off: {', and '.join(blocked)}"]
-    elif response is None and name in facts.reports and (not member.address or address in facts.probes):
-        problems = [_why_agent_runs_alone(address, facts)]
+    elif response is None and name in facts.reports and address in facts.probes and address not in reached_by:
+        problems = ["the member doesn't respond, but its agent runs: see its log"]
+    elif response is None and name in facts.reports and (not member.address or reached_by):
+        problems = [f"its agent runs, but the member doesn't respond: {firewalls.cure(OTHERS, address, closed)}"]
     elif not member.address:
         problems = [f"its join is not complete: start its agent, or run `etcdpyctl agent remove {name}`"]
     elif response is None:
         problems = ["the member doesn't respond"]
     else:
         problems = [*map(_printable, response.get("errors", ()))] or ["no leader"] * (not response.get("leader"))
+    if name in facts.reports and not member.address and _is_unreachable(address, reached_by, facts):
+        problems.append(NAT_CURE)
+    if closed:
+        blocked.append(firewalls.cure(OTHERS, address, closed))
     is_leader = response is not None and response.get("leader") == member.id
     slow = ["the member is not compiled, so it is slower: install the wheel or the image"] * (row.compiled is False)
     return row._replace(healthy=not problems, leader=is_leader, notes=problems or [*blocked, *row.notes, *slow])
 
 
-def _why_agent_runs_alone(address: str, facts: Facts) -> str:
-    if address in facts.probes and not facts.probes[address].get(address):
-        return "the member doesn't respond, but its agent runs: see its log"
-    ports = f"{addresses.CLIENT_PORT}, {addresses.PEER_PORT} and {addresses.AGENT_PORT}"
-    return f"its agent runs, but the member doesn't respond: open TCP ports {ports} from the other hosts to {address}"
+def _closed_ports(row: Row, facts: Facts, *, responds: bool, has_peers: bool) -> list[int]:
+    """Those of a member's host on which a try has failed."""
+    can_probe = row.version not in ("", VERSION_WITHOUT_PROBES)
+    is_closed = {
+        addresses.CLIENT_PORT: not responds,
+        addresses.PEER_PORT: not (responds or has_peers),
+        addresses.AGENT_PORT: can_probe and row.address not in facts.probes,
+    }
+    return [port for port in is_closed if is_closed[port]]
+
+
+def _is_unreachable(address: str, reached_by: set[str], facts: Facts) -> bool:
+    """Whether no other host has got through to it, on any port."""
+    if address == facts.seen_from:
+        return reached_by == {address}
+    return not reached_by and address not in facts.probes
 
 
 def _row(name: str, address: str, role: str, report: Mapping[str, Any] | None) -> Row:
@@ -137,7 +161,7 @@ async def gather_facts(directory: Directory, state: State) -> Facts:
     asking = asyncio.gather(*(_member_status(directory, place) for place in started.values()))
     responses, probes = await asyncio.gather(asking, _probes(directory, state, [*filter(None, places.values())]))
     found = {address: one for address, one in zip(started, responses, strict=True) if one is not None}
-    return Facts(hosts, members, found, reports, probes)
+    return Facts(hosts, members, found, reports, probes, state.address)
 
 
 async def _probes(directory: Directory, state: State, places: list[str]) -> dict[str, dict[str, bool]]:

@@ -71,3 +71,28 @@ def test_old_reports_prove_nothing_without_a_quorum():
         (False, ["no leader"]),
         (False, ["unknown without a quorum"]),
     ]
+
+
+@pytest.mark.parametrize(
+    ("closed", "version", "note"),
+    [
+        ({2379}, "0.7.0", "open TCP port 2379 from the other hosts to 10.0.0.2"),
+        ({2383}, "0.7.0", "open TCP port 2383 from the other hosts to 10.0.0.2"),
+        ({2379, 2383}, "0.7.0", "open TCP ports 2379 and 2383 from the other hosts to 10.0.0.2"),
+        ({2383}, "0.6.0", ""),
+        ({2379, 2380, 2383}, "0.7.0", "the member doesn't respond"),  # as after a loss of power
+    ],
+)
+def test_the_other_blocked_ports_of_a_voter_are_named(closed, version, note):
+    reaches = {"10.0.0.1": True, "10.0.0.2": 2380 not in closed}
+    probes, responses = dict.fromkeys(up(2 - (2383 in closed)), reaches), up(2 - (2379 in closed))
+    _, row = status_of(Facts([], [member(1), member(2)], responses, {"m2": {"version": version}}, probes)).hosts
+    assert (row.healthy, "".join(row.notes).rpartition(": ")[2]) == (2379 not in closed, note)
+
+
+@pytest.mark.parametrize("own_probe", [{}, {"10.0.0.2": {"10.0.0.1": True, "10.0.0.2": True}}])
+def test_a_new_host_that_nobody_reaches_may_be_behind_nat(own_probe):
+    probes = {"10.0.0.1": {"10.0.0.1": True, "10.0.0.2": False}} | own_probe
+    members, hosts = [member(1), member(2, has_started=False, is_learner=True)], [Host("", 0, 1, "new", "10.0.0.2")]
+    _, row = status_of(Facts(hosts, members, up(1), {"new": {}}, probes, max(probes))).hosts
+    assert "--advertise-address" in row.notes[-1]
