@@ -46,6 +46,8 @@ def compose_service(container: Container) -> ComposeService | None:
 
 def names_of(container: Container, settings: Settings, naming: Naming, *, has_siblings: bool) -> Names:
     """For one port. If it `has_siblings`, its service gets the port's number, and the plain name stands for all."""
+    if container.is_one_off and naming is Naming.IDENTITY:  # `compose run` has copied its service's SERVICE_NAME
+        settings = settings._replace(general={}, special={})
     suffixes = (f"-{settings.port}", "") if has_siblings and "name" not in settings.special else ("",)
     chosen, own, by_image = settings.get("name"), [], []
     if chosen:

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from etcdpy.registry.containers.container import Container, Port
+from etcdpy.registry.containers.names import Naming
 from etcdpy.registry.containers.services import Rules, find
 
 RULES = Rules("host", "10.0.0.1")
@@ -48,3 +49,11 @@ def test_the_infra_container_of_a_pod_only_lends_its_network(name, image):
 def test_a_registrar_on_a_bridge_asks_for_the_address_of_the_host(rules, warns):
     own = Container("fedcba9876543210", "registrar", "registrator", addresses={"bridge": "172.17.0.9"})
     assert any("-ip " in line for line in found(WEB, own, **rules).warnings) == warns
+
+
+@pytest.mark.parametrize("variable", ["SERVICE_NAME", "SERVICE_80_NAME"])
+def test_for_an_agent_a_one_off_container_does_not_inherit_the_name_of_its_service(variable):
+    one_off = replace(WEB, labels={"com.docker.compose.oneoff": "True"}, environment={variable: "pay"})
+    (instance,) = found(one_off, naming=Naming.IDENTITY).plans
+    assert {instance.name, *(bid.name for bid in instance.bids)} == {one_off.name}
+    assert [one.name for one in found(one_off).plans] == ["pay"], "registrator's rule stays"
