@@ -101,7 +101,8 @@ def problem(dns: Address, agent: Collection[str], host: Resolver, seen: Resolver
     if was_asked:
         return ""
     firewall = f"let the firewall accept UDP and TCP from Docker's networks to {dns}"
-    return f"no query of a container has ever arrived: {firewall}" + ("" if seen else f", {cure}")
+    knows_servers = seen is not None and DOCKERS_OWN not in seen.servers
+    return f"no query of a container has ever arrived: {firewall}" + ("" if knows_servers else f", {cure}")
 
 
 def _fault_in(seen: Resolver, agent: Collection[str], host: Resolver) -> str:

@@ -46,6 +46,7 @@ def test_an_address_that_containers_cannot_ask_is_never_advised(place):
         ("10.0.0.1", "services.internal", True, "containers resolve nothing.*10.0.0.53.*"),
         ("127.0.0.11", "services.internal", True, "containers lack the host's search domain corp.test.*"),
         ("172.17.0.1 10.0.0.53", "services.internal corp.test", False, "no query.*firewall.*172.17.0.1:53"),
+        ("127.0.0.11", "services.internal corp.test", False, "no query.*firewall.*daemon.json.*"),
         ("172.17.0.1 10.0.0.53", "services.internal corp.test", True, ""),
     ],
 )
