@@ -53,7 +53,10 @@ class _Period(NamedTuple):
 def choose(survey: Survey, until: Until, describe_keys: Callable[[Survey], str]) -> Survey:
     """Returns the part of the folder with one history. Raises HistoryNeeded."""
     parts = {name: survey.only(timelines) for name, timelines in survey.histories.items()}
-    if until.history is None:
+    unreadable = [one.path for one in survey.timelines if one.is_unreadable]
+    if until == THE_END and unreadable and survey.reaches_end:
+        reason = f"{unreadable[0]} is too damaged to be read, and may be another history"
+    elif until.history is None:
         found = list(parts.values()) if len(parts) == 1 else _candidates(list(parts.values()), until)
         if len(found) == 1:
             return found[0]

@@ -96,6 +96,11 @@ def test_after_a_member_has_returned_empty_restore_and_revert_offer_both_histori
     assert ctl(*offered_commands(ctl(*words))[0], "--yes").returncode == 0
     assert "Made 50 of 50" in ctl(*offered_commands(ctl("v3", *words))[0], "--yes").stdout
 
+    for file in min(follow.folder.glob("0*")).iterdir():
+        file.write_bytes(bytes(file.stat().st_size))
+    refused = ctl("snapshot", "restore", follow.folder, "--data-dir", tmp_path / "second")
+    assert (len(offered_commands(refused)), "may be another history" in refused.stderr) == (1, True)
+
 
 def test_a_revert_warns_of_another_history_although_its_members_have_the_same_ids(cluster, tmp_path):
     endpoint = f"--endpoints={cluster.endpoints[0]}"

@@ -129,6 +129,10 @@ class Timeline:
         return max(mark.label for mark in self.marks)
 
     @property
+    def is_unreadable(self) -> bool:
+        return bool(self._damaged) and not self.marks
+
+    @property
     def reaches_end(self) -> bool:
         """False if a file has, or may have, something newer than the last span."""
         if not self.spans:
