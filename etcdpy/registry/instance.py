@@ -16,6 +16,7 @@ class Reason(StrEnum):
     """Why an instance has a name, from the strongest reason to the weakest. See `naming.py`."""
 
     UNSTATED = "unstated"
+    """The service's name by registrator's rules. Its rank depends on its rivals."""
     CHOSEN = "chosen"
     COMPOSE = "compose"
     PART = "part"
@@ -23,6 +24,8 @@ class Reason(StrEnum):
     CONTAINER = "container"
     ALIAS = "alias"
     """The name of a container whose service has another one."""
+    PLAIN = "plain"
+    """A further name by registrator's rules. Its rank depends on its rivals, too."""
     IMAGE = "image"
 
 

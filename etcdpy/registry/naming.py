@@ -9,13 +9,19 @@ owns the name. While it is critical, the name has no address."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+import re
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from etcdpy.registry.formats import container_in, plain_names
 from etcdpy.registry.instance import Bid, Instance, Reason
 
 _STRENGTH: Final = {reason: -position for position, reason in enumerate(Reason)}
+_BY_REGISTRATOR: Final = (Reason.UNSTATED, Reason.PLAIN)
+_BY_AGENT: Final = frozenset((Reason.COMPOSE, Reason.CONTAINER, Reason.ALIAS, Reason.IMAGE))
+_LAST_NUMBER: Final = re.compile(r"[-_][0-9]+$")
+_REPLICA: Final = "*"
+"""As a bid's service: whichever Compose service has this name."""
 
 
 def bids_of(instance: Instance) -> Iterable[Bid]:
@@ -24,9 +30,18 @@ def bids_of(instance: Instance) -> Iterable[Bid]:
     if instance.bids:
         return instance.bids
     name, container, noted = instance.name, container_in(instance.id), instance.notes.names
-    own = Bid(name, Reason.UNSTATED, name if container == name else "") if container else Bid(name, Reason.CHOSEN)
+    own = Bid(name, Reason.UNSTATED, _service_of(container, name)) if container else Bid(name, Reason.CHOSEN)
     others = plain_names(name, instance.id) if noted is None else noted
-    return [own, *(Bid(other, Reason.CONTAINER, other) for other in others)]
+    return [own, *(Bid(other, Reason.PLAIN, _service_of(container or other, other)) for other in others)]
+
+
+def _service_of(container: str, name: str) -> str:
+    """Empty unless the container would also have this name by the agent's rule, as `web` has `web` and `web-80`, and
+    as `shop-api-1` has `shop-api`."""
+    with_or_without_port = (name, _LAST_NUMBER.sub("", name))
+    if container in with_or_without_port:
+        return container
+    return _REPLICA if _LAST_NUMBER.sub("", container) in with_or_without_port else ""
 
 
 def strongest(bids: Iterable[Bid]) -> dict[str, Bid]:
@@ -40,16 +55,26 @@ def strongest(bids: Iterable[Bid]) -> dict[str, Bid]:
 
 
 def winners(bids: Collection[Bid]) -> set[Bid]:
-    """Of the different bids for one name. One without a stated reason always wins, and shares the name with the best
-    that may be the same service. So a service keeps all its instances while its hosts are upgraded."""
-    unstated = {bid for bid in bids if bid.reason is Reason.UNSTATED}
-    possible = {"", *(bid.service for bid in unstated)}
-    rivals = {bid for bid in {*bids} - unstated if not unstated or bid.service in possible}
-    most = max((_STRENGTH[bid.reason] for bid in rivals), default=0)
-    best = {bid for bid in rivals if _STRENGTH[bid.reason] == most}
-    if most == _STRENGTH[Reason.CHOSEN]:  # whoever calls a service `v2.web` means a part of `web`, as in SkyDNS
-        return unstated | best | {bid for bid in rivals if bid.reason is Reason.PART}
-    return unstated | best if len(best) == 1 else unstated
+    """Of the different bids for one name."""
+    stated = {bid.reason: bid for bid in bids if bid.reason not in _BY_REGISTRATOR}
+    ranked = {bid: _presumed(bid, stated) if bid.reason in _BY_REGISTRATOR else bid for bid in bids}
+    first = max((bid.reason for bid in ranked.values()), key=_STRENGTH.__getitem__)
+    best = {bid for bid in bids if ranked[bid].reason is first}
+    if first is Reason.CHOSEN:  # whoever calls a service `v2.web` means a part of `web`, as in SkyDNS
+        return best | {bid for bid in bids if bid.reason is Reason.PART}
+    return best if len({ranked[bid] for bid in best}) == 1 else set()
+
+
+def _presumed(bid: Bid, rivals: Mapping[Reason, Bid]) -> Bid:
+    """What a bid by registrator's rules counts as. Against an agent's container, it is the bid that its host would most
+    likely make after an upgrade. So an image takes no container's name, and a service keeps all its instances while
+    its hosts are upgraded. Otherwise, registrator's order holds: a service before a plain name."""
+    if Reason.CHOSEN in rivals or _BY_AGENT.isdisjoint(rivals):
+        return Bid(bid.name, Reason.CHOSEN if bid.reason is Reason.UNSTATED else Reason.PLAIN)
+    by_image = Bid(bid.name, Reason.IMAGE)
+    if bid.service == _REPLICA:
+        return rivals.get(Reason.COMPOSE, by_image)
+    return Bid(bid.name, Reason.CONTAINER, bid.service) if bid.service else by_image
 
 
 class Owners:

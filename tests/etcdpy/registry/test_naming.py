@@ -165,3 +165,28 @@ def test_half_a_copy_gives_no_name_to_a_weaker_candidate():
     readers = Readers(on(2, "shop-db-1", "postgres", **IMAGES))
     readers.zone.is_complete = False
     assert readers.in_dns("postgres", forwards=True) == set()
+
+
+@pytest.mark.parametrize("ports", [(80,), (80, 443)])
+@pytest.mark.parametrize("rule", [{}, IMAGES])
+@pytest.mark.parametrize("owner", CANDIDATES[1:4])
+def test_the_image_on_a_host_of_0_6_0_ranks_below_all_names_of_a_container(owner, rule, ports):
+    readers = Readers(on(2, "blog-db-1", "shop-db", ports=ports, **OLD), entries := on(1, **owner, **rule))
+    assert readers.hosts("shop-db") == {1}
+    readers.put(on(1, health="unhealthy", **owner, **rule))
+    assert readers.hosts("shop-db") == set()
+    readers.put(dict.fromkeys(entries))
+    assert readers.in_dns(f"shop-db.{DOMAIN}") == {2}
+
+
+@pytest.mark.parametrize("image", ["postgis", "postgres"])
+def test_a_container_on_a_host_of_0_6_0_ranks_above_the_image_on_an_upgraded_one(image):
+    readers = Readers(on(1, "postgres", image, **OLD), on(2, "shop-db-1", "postgres", **IMAGES))
+    assert readers.in_dns(f"postgres.{DOMAIN}") == {1}
+
+
+@pytest.mark.parametrize(("name", "ports"), [("shop-api", (80,)), ("shop-api", (80, 443)), ("shop-api-80", (80, 443))])
+@pytest.mark.parametrize(("container", "labels"), [("shop-api-1", compose("shop", "api")), ("shop-api", {}), ("x", {})])
+def test_a_service_with_an_image_of_its_own_keeps_all_instances_during_an_upgrade(name, ports, container, labels):
+    both = (on(host, container, "shop-api", ports=ports, **rule, **labels) for host, rule in ((1, OLD), (2, IMAGES)))
+    assert Readers(*both).in_dns(f"{name}.{DOMAIN}") == {1, 2}
