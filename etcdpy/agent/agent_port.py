@@ -53,7 +53,7 @@ class AgentPort:
         self._id = credentials.own_id(directory)
         self._started_at = monotonic()
         self._arbiter = presence.Arbiter(directory, roster, store)
-        self.users = Users(store, roster, self.exchange)
+        self.users = Users(store, roster)
         self.apps = AppIssuer(directory, state, authority, roster, store, self.users, self.exchange)
         self.older_run: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         """Gets the address of a machine that has run with this host's key for longer."""

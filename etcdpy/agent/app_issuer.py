@@ -82,6 +82,7 @@ class AppIssuer:
         self.roster.merge([grant.row])
         await self.exchange()
         await self.users.reconcile()
+        self._refuse_conflict(grant)  # the store may have told of its removal
         log.info("%s on %s has got %s, %s", grant.name, self.roster.name_of(host), rights.prefix, rights.access)
         certificate = credentials.certify(self.authority, grant.user, key)
         return {"certificate": credentials.text_of(certificate), "notes": self._notes(before)}

@@ -1,14 +1,17 @@
 """Makes the users and roles of both APIs follow the roster, once the cluster has had an application.
 
 Each run compares the two, so it also completes an interrupted one, and repairs a restored store. It never changes a
-user that the operator has given a role. Clients log in by their certificates, and nobody knows the passwords."""
+user that the operator has given a role. Clients log in by their certificates, and nobody knows the passwords.
+
+An agent that can't reach the others has an old roster, and would "repair" a user that they have deleted. So before a
+user goes, the id of its key gets a *tombstone* in the store. Whoever sees that the user is missing also sees why."""
 
 from __future__ import annotations
 
 import asyncio
 import random
 import secrets
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
 from etcdpy.agent.apps import Rights, grants_in
@@ -17,9 +20,12 @@ from etcdpy.agent.roster import Roster
 from etcdpy.agent.store import Store
 from etcdpy.client import EtcdError, Unavailable, cluster
 from etcdpy.client.v3.values import key_range
+from etcdpy.server.login.applications import ID_DIGITS
 
 HOSTS: Final = "agent-hosts"
 """The role of plain hosts."""
+TOMBSTONES: Final = "agent-removed"
+"""A role of v3 that nobody has, with a permission for each tombstone. Any host could forge or delete a key instead."""
 GUEST: Final = "guest"
 """v2's role for a certificate that is no user. Unless it exists, enabling authentication gives it all keys."""
 ALL_KEYS: Final = Rights("", is_read_only=False)
@@ -40,17 +46,22 @@ class Accounts(NamedTuple):
     is_v2_enabled: bool
     is_v3_enabled: bool
     has_open_guest: bool
+    tombstones: Collection[bytes]
 
     @property
     def names(self) -> set[str]:
         return {*self.v2_users, *self.v2_roles, *self.v3_users, *self.v3_roles}
 
 
+def _tombstone(key_id: str) -> bytes:
+    """With the part of the id that also ends the name of an application's user."""
+    return f"/_agent/removed/{key_id[:ID_DIGITS]}".encode()
+
+
 class Users:
     """All methods raise EtcdError."""
 
-    def __init__(self, store: Store, roster: Roster, exchange: Callable[[], Awaitable[object]]) -> None:
-        self._exchange = exchange
+    def __init__(self, store: Store, roster: Roster) -> None:
         self._v2, self._v3, self._roster = store.v2, store.v3, roster
         self._one_change = asyncio.Lock()
 
@@ -60,11 +71,21 @@ class Users:
             {user.name: user.roles for user in await self._v2.users.list()},
             {role.name for role in roles},
             {*(await self._v3.call("Auth.UserList")).get("users", ())},
-            {*(await self._v3.call("Auth.RoleList")).get("roles", ())},
+            v3_roles := {*(await self._v3.call("Auth.RoleList")).get("roles", ())},
             await self._v2.auth.enabled(),
             (await self._v3.call("Auth.AuthStatus")).get("enabled", False),
             any(role.read or role.write for role in roles if role.name == GUEST),
+            await self._read_tombstones() if TOMBSTONES in v3_roles else (),  # last, because they are written first
         )
+
+    async def _read_tombstones(self) -> set[bytes]:
+        return {one["key"] for one in (await self._v3.call("Auth.RoleGet", role=TOMBSTONES)).get("perm", ())}
+
+    async def _add_tombstones(self, key_ids: Collection[str], found: Accounts) -> None:
+        if key_ids and TOMBSTONES not in found.v3_roles:
+            await self._v3.call("Auth.RoleAdd", name=TOMBSTONES)
+        for key in {*map(_tombstone, key_ids)}.difference(found.tombstones):
+            await self._v3.call("Auth.RoleGrantPermission", name=TOMBSTONES, perm={"permType": READ, "key": key})
 
     async def has_all_keys(self, user: str, found: Accounts) -> bool:
         """Whether the operator has left this host the rights that it would pass on to an application."""
@@ -90,12 +111,14 @@ class Users:
             return await self._reconcile(also_removed)
 
     async def _reconcile(self, also_removed: Collection[str]) -> None:
-        """It reads the roster after the store, so a user that another host has just deleted is known as removed."""
         found = await self.read()
-        if any(not one.is_removed and one.user not in found.v3_roles for one in grants_in(self._roster.hosts)):
-            await self._exchange()  # this host may have missed a removal
-        rows = self._roster.hosts
+        for grant in grants_in(self._roster.hosts):
+            if not grant.is_removed and _tombstone(grant.id) in found.tombstones:
+                self._roster.remove(grant.id)
+        rows, names = self._roster.hosts, found.names
         grants = grants_in(rows)
+        removed = [row.id for row in rows if row.removed_for and (row.owner or PLAIN_PREFIX + row.name in names)]
+        await self._add_tombstones([*removed, *(user[-ID_DIGITS:] for user in also_removed)], found)
         for name in {*also_removed, *(grant.user for grant in grants if grant.is_removed)}:
             await self._remove_role(name, found)
             # Without its user, a request that is under way would be v2's guest.
@@ -110,8 +133,10 @@ class Users:
         if not present and HOSTS not in found.v3_roles:
             return
         await self._add_role(HOSTS, ALL_KEYS, found)
-        for name in sorted(hosts):
-            await self._add_user(name, HOSTS, found)
+        for row in rows:
+            # A host stays in the roster: while users are disabled, any other could write its tombstone.
+            if row.is_present and _tombstone(row.id) not in found.tombstones:
+                await self._add_user(PLAIN_PREFIX + row.name, HOSTS, found)
         for grant in present:
             await self._add_role(grant.user, grant.rights, found)
             await self._add_user(grant.user, grant.user, found)
