@@ -173,6 +173,8 @@ class AgentPort:
         self._roster.refuse_taken(id, name)
         if not token.is_for_member:  # whoever has filled the roster must not keep a member from being replaced
             self._roster.refuse_if_full(id)
+            if not self._roster.get(id):
+                await self._refuse_administrator(name)
         elif not request.get("knows_apps") and any(not one.is_removed for one in grants_in(self._roster.hosts)):
             raise AgentError(UPGRADE_FIRST)  # an agent of 0.6.0 would take an application for a host
         for member in await self._store.members() if token.is_for_member else ():
@@ -182,6 +184,15 @@ class AgentPort:
                     f" gone for good, run `etcdpyctl agent remove {member.name}` on a host with a member"
                 )
         return token, key
+
+    async def _refuse_administrator(self, name: str) -> None:
+        """A host chooses its name, and so its user. An operator may prepare that user, but a plain token must give no
+        more than all keys."""
+        if await self.users.is_administrator(user := credentials.client_name(name, has_member=False)):
+            raise AgentError(
+                f"the user {user} has the role root, which a plain token doesn't give. Choose another --name, or revoke"
+                " the role until this host has joined"
+            )
 
     async def _join(self, request: Message) -> Message:
         """A repeated call has the same result. The new host adds its member itself."""

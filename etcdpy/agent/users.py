@@ -93,6 +93,10 @@ class Users:
         in_v3 = not found.is_v3_enabled or {HOSTS, ROOT} & await self._v3_roles_of(user, found)
         return bool(in_v2 and in_v3)
 
+    async def is_administrator(self, user: str) -> bool:
+        found = await self.read()
+        return ROOT in found.v2_users.get(user, ()) or ROOT in await self._v3_roles_of(user, found)
+
     async def reconcile_after_join(self) -> None:
         """The roster forgets its last application after two years, but the users stay."""
         if grants_in(self._roster.hosts) or HOSTS in (await self._v3.call("Auth.RoleList")).get("roles", ()):
