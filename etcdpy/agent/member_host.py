@@ -22,6 +22,7 @@ from etcdpy.agent.store import Member, Store
 from etcdpy.agent.supervisor import Supervisor
 from etcdpy.agent.tasks import Tasks
 from etcdpy.agent.wire import Message
+from etcdpy.base.pki.certificates import PkiError
 from etcdpy.base.pki.files import read_pair
 from etcdpy.client import EtcdError
 
@@ -67,6 +68,7 @@ class MemberHost:
         self._supervising = tasks.start(self._supervise())
         self._watching = tasks.start(self._remove_silent_hosts())
         tasks.start(self._yield_to_older_run())
+        tasks.start(self._call_former_address())
 
     async def _remove_silent_hosts(self) -> None:
         """Through its own member: a watch on the silent host's would take that silence for an outage."""
@@ -75,6 +77,18 @@ class MemberHost:
 
     async def _yield_to_older_run(self) -> None:
         raise presence.duplicate(self._state.name, await self.port.older_run)
+
+    @property
+    def _is_only_voter(self) -> bool:
+        return self._state.role is Role.MEMBER and self._state.voters == [self._state.address]
+
+    async def _call_former_address(self) -> None:
+        """Raises Duplicate. See `presence.py`."""
+        while self._state.former_address:
+            if self._is_only_voter:
+                with suppress(OSError, PkiError):  # the regular work reports damaged files
+                    await presence.greet(self._directory, self._state, [self._state.former_address], self.port.age)
+            await asyncio.sleep(presence.CALL_BACK_SECONDS)
 
     def _record_address(self) -> None:
         self._roster.record(self._id, self._state.name, self._state.address)
@@ -91,13 +105,10 @@ class MemberHost:
         return known
 
     async def maintain(self, members: Sequence[Member]) -> None:
-        """The regular work while the member works. The only voter has nobody to grant its claim. After a move, it
-        keeps looking for itself at its former address instead."""
+        """The regular work while the member works. The only voter has nobody to grant its claim."""
         await self.supervisor.correct_peer_url(members)
         if sum(not member.is_learner for member in members) == 1:
             self._record_address()
-            if self._state.former_address:
-                await presence.greet(self._directory, self._state, [self._state.former_address], self.port.age)
 
     async def reconcile_users(self) -> None:
         """A cluster that never had an application is not even asked."""
@@ -124,6 +135,10 @@ class MemberHost:
         return "it doesn't listen. Its own lines in this log say why"
 
     async def _supervise(self) -> None:
+        if self._is_only_voter:  # its member would take writes at once, even if a clone is running
+            await asyncio.sleep(presence.LISTEN_SECONDS - self.port.age)
+            if self._tasks.ended.done():
+                return
         await self.supervisor.run()
         await self._tasks.stop(self._watching)
         await self._tasks.stop(self._serving)

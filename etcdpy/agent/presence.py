@@ -5,7 +5,10 @@ and regularly afterwards, from another host with a member. That one changes the 
 its recorded address any more. This needs no quorum, and doesn't ask which machine is the original.
 
 For example, a clone starts first, and so the host has moved. When the original starts, the host runs elsewhere, and the
-original stops before it has written anything."""
+original stops before it has written anything.
+
+The only voter has nobody to ask, and an original can't know where its clone is. So after a move, it keeps calling its
+former address. And at each start, it listens for such a call before it starts its member."""
 
 from __future__ import annotations
 
@@ -28,6 +31,9 @@ REPORT_SECONDS: Final = REPORT_TTL / 2
 """A running agent reports again within this time."""
 START_SECONDS: Final = 3.0
 """From the claim of a starting agent until it shows that it runs."""
+CALL_BACK_SECONDS: Final = 0.5
+"""Between two calls of the only voter to its former address."""
+LISTEN_SECONDS: Final = 3 * CALL_BACK_SECONDS
 DECISION_SECONDS: Final = 30.0
 POLL_SECONDS: Final = 0.2
 GIVE_JOIN: Final = "If they have moved, start this agent with --join and the present address of one. It needs no token"

@@ -51,9 +51,11 @@ def test_the_only_member_stops_if_its_clone_has_started_first(hosts, restarts):
             await clone.until(lambda: clone.address in clone.directory.roster.read_text())
             await clone.stop()
             await all_ready(await clone.launch())
+        files = original.files()
         with pytest.raises(Duplicate, match=clone.address):
             await asyncio.wait_for((await original.launch()).task, SECONDS)
         assert not clone.task.done()
+        assert [path.name for path, data in original.files().items() if files.get(path) != data] == []
 
         await clone.stop()
         await all_ready(await original.launch())
