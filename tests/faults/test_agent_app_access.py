@@ -2,9 +2,9 @@
 
 import asyncio
 import http.client
+import shutil
 import ssl
 from contextlib import closing
-from unittest.mock import patch
 from urllib.parse import urlsplit
 
 import pytest
@@ -18,7 +18,7 @@ from etcdpy.agent.roster import read_hosts
 from etcdpy.base.protocol.methods import METHODS, Who
 from etcdpy.client import EtcdError
 from tests.faults.test_agent_apps import app, are_denied, clients
-from tests.support.agents import ask, is_served, soon
+from tests.support.agents import ask, is_served, refusal, soon
 from tests.support.agents import hosts as hosts
 
 CLOSED = 0
@@ -156,26 +156,71 @@ def test_a_member_that_has_missed_the_first_application_refuses_it(hosts):
 
 
 @pytest.mark.long
-def test_an_agent_that_has_missed_a_removal_does_not_bring_the_user_back(hosts, monkeypatch):
-    monkeypatch.setattr("etcdpy.agent.agent.CONTACT_SECONDS", 600)
+@pytest.mark.parametrize("missed", ["the removal", "the application", "the removal of its host"])
+def test_an_agent_that_is_cut_off_brings_no_removed_user_back(hosts, monkeypatch, missed):
+    async def no_responses(*_):
+        return {}
 
     async def scenario():
         first, second = await hosts.members(2)
         await soon(second.is_ready)
+        owner = await hosts.join("plain", first) if "host" in missed else second
+        if missed == "the application":
+            monkeypatch.setattr(calls, "ask_all", no_responses)
+        await app(owner, "add shop --prefix /shop/")
+        kept = shutil.copytree(owner.directory.apps / "shop", hosts.path / "kept")
+        monkeypatch.setattr(calls, "ask_all", no_responses)
+        await (first.command("remove_app", name="shop") if owner is second else first.command("remove", name="plain"))
+        await app(second, "add blog --prefix /blog/")  # this agent now compares all users with its roster
+        async with first.store() as store:
+            users = (await store.v3.call("Auth.UserList"))["users"]
+        assert [user for user in users if "shop" in user or "plain" in user] == []
+        files = kept / "client.pem", kept / "client-key.pem"
+        assert not await is_served(client_url(second.address), kept / "ca.pem", files)
+        assert [one.name for one in grants_in(read_hosts(second.directory.roster)) if one.is_removed] == ["shop"]
+
+    hosts.run(scenario())
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("api", ["v2", "v3"])
+def test_a_plain_token_makes_no_host_an_administrator(hosts, api):
+    async def scenario():
+        first = await hosts.first()
         await app(first, "add shop --prefix /shop/")
+        async with first.store() as store:
+            await store.v2.users.add("host-prepared", "secret", roles=["agent-hosts"])
+            if api == "v2":
+                await store.v2.users.add("host-admin", "secret", roles=["root"])
+            else:
+                await store.v3.call("Auth.UserAdd", name="host-admin", password="secret")
+                await store.v3.call("Auth.UserGrantRole", user="host-admin", role="root")
+        line = await refusal(host := hosts.new("admin"), join=first.address, token=await first.token())
+        assert "host-admin has the role root" in line
+        await host.prepare(name="prepared")
 
-        async def not_from_first(directory, *rest, ask_all=calls.ask_all):
-            return {} if directory is first.directory else await ask_all(directory, *rest)
+    hosts.run(scenario())
 
-        with patch.object(calls, "ask_all", not_from_first):
-            await first.command("remove_app", name="shop")
-        auth = second.server._state_machine.v3.auth
-        async with second.store(second) as store:
-            revision = (await store.v3.call("Auth.AuthStatus"))["authRevision"]
-        await second.until(
-            lambda: auth.revision > revision or grants_in(read_hosts(second.directory.roster))[0].is_removed
-        )
-        assert auth.revision == revision
+
+@pytest.mark.long
+@pytest.mark.parametrize("attempt", ["list", "revoke"])
+def test_an_application_finds_no_lease_of_others_and_a_reader_revokes_none(hosts, attempt):
+    async def scenario():
+        first = await hosts.first()
+        added = [await app(first, f"add {words} --prefix /shop/") for words in ("shop", "viewer --read-only")]
+        async with first.store() as store, clients(added[0]) as (_, shop), clients(added[1]) as (_, viewer):
+            foreign, own = [(await one.call("Lease.LeaseGrant", TTL=600))["ID"] for one in (store.v3, shop)]
+            await shop.put("/shop/a", "", lease=own)
+            if attempt == "list":
+                assert (await shop.call("Lease.LeaseLeases"))["leases"] == [{"ID": own}]
+                assert len((await store.v3.call("Lease.LeaseLeases"))["leases"]) == 2
+                with connection(first) as link:
+                    _, text = await send(link, "GET /ui/v3/leases?login=v3")
+                assert f"{foreign:x}" not in text
+            else:
+                await shop.delete("/shop/a")  # the viewer has seen the lease's id in this key
+                await are_denied(viewer.call("Lease.LeaseRevoke", ID=own))
+                await shop.call("Lease.LeaseRevoke", ID=own)
 
     hosts.run(scenario())
 

@@ -138,6 +138,11 @@ class AuthState:
             end = self._ranges(caller.user, kind).end_after(key)
             key = None if end is None else first_key_from(end)
 
+    def may_write_any_key(self, name: str) -> bool:
+        user = self.users.get(name)
+        roles = user.roles if user else ()
+        return ROOT in roles or any(one.kind in _WRITING for role in roles for one in self.roles.get(role, ()))
+
     def check_administrator(self, caller: Caller | None) -> None:
         if not self.enabled:
             return

@@ -1,4 +1,8 @@
-"""The service Lease (etcd 3.5, v3rpc/lease.go)."""
+"""The service Lease (etcd 3.5, v3rpc/lease.go).
+
+A lease has no owner, and only its keys protect it. While it has none, any user who knows its id may revoke it. The
+agent's applications must keep to their prefixes, so they are not told such ids. One that only reads finds ids in the
+keys of others, so it revokes nothing."""
 
 from __future__ import annotations
 
@@ -10,10 +14,12 @@ from typing import Final
 from etcdpy.base.protocol.kinds import Fields
 from etcdpy.base.protocol.methods import Who
 from etcdpy.server.cluster_service import awaited
+from etcdpy.server.login.applications import application_of
 from etcdpy.server.process.scheduler import SMALL
 from etcdpy.server.sorting import sorted_in_steps
 from etcdpy.server.v3.checks import check
 from etcdpy.server.v3.commands import LeaseGrant, LeaseRevoke, PermissionKind
+from etcdpy.server.v3.errors import DENIED, RequestError
 from etcdpy.server.v3.rpc.access import Access
 from etcdpy.server.v3.rpc.call import Call
 from etcdpy.server.v3.rpc.keep_alive import KeepAlive
@@ -52,6 +58,8 @@ class Leases:
         return {"header": self._service.header(revision), "ID": lease.id, "TTL": lease.ttl}
 
     async def revoke(self, request: Fields, call: Call) -> Fields:
+        if (user := self._application_user(call)) and not self._service.machine.auth.may_write_any_key(user):
+            raise RequestError(DENIED)
         applied = await self._access.write(LeaseRevoke(request.get("ID", 0)), call)
         return {"header": self._service.header(applied.revision)}
 
@@ -84,13 +92,19 @@ class Leases:
 
     def _leases(self, call: Call) -> Generator[None, None, Fields]:
         listed: list[Fields] = []
-        for ids in self._service.machine.store.keys.leases.slices_by_deadline():
+        leases, sees_empty = self._service.machine.store.keys.leases, not self._application_user(call)
+        for ids in leases.slices_by_deadline():
             self._access.authorize(Who.USERS, call)
             for id in ids:
                 self._check_keys(id, call, PermissionKind.READ)
-            listed += [{"ID": id} for id in ids]
+            listed += [{"ID": id} for id in ids if sees_empty or ((lease := leases.get(id)) and lease.keys)]
             yield None
         return {"header": self._service.header(), "leases": listed}
+
+    def _application_user(self, call: Call) -> str:
+        """Empty for all other callers."""
+        user = self._access.name_of(call) if call.common_name else ""
+        return user if user and application_of(user) else ""
 
     def _check_keys(self, id: int, call: Call, kind: int) -> None:
         """Raises RequestError unless the client may use all keys of the lease."""
