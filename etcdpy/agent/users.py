@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from etcdpy.agent.apps import Rights, grants_in
 from etcdpy.agent.credentials import PLAIN_PREFIX, ROOT
-from etcdpy.agent.roster import Roster
+from etcdpy.agent.roster import Host, Roster
 from etcdpy.agent.store import Store
 from etcdpy.client import EtcdError, Unavailable, cluster
 from etcdpy.client.v3.values import key_range
@@ -119,8 +119,12 @@ class Users:
         for grant in grants_in(self._roster.hosts):
             if not grant.is_removed and _tombstone(grant.id) in found.tombstones:
                 self._roster.remove(grant.id)
-        rows, names = self._roster.hosts, found.names
-        grants = grants_in(rows)
+        rows = self._roster.hosts
+        await self._delete_removed(rows, also_removed, found)
+        await self._add_present(rows, found)
+
+    async def _delete_removed(self, rows: Collection[Host], also_removed: Collection[str], found: Accounts) -> None:
+        grants, names = grants_in(rows), found.names
         removed = [row.id for row in rows if row.removed_for and (row.owner or PLAIN_PREFIX + row.name in names)]
         await self._add_tombstones([*removed, *(user[-ID_DIGITS:] for user in also_removed)], found)
         for name in {*also_removed, *(grant.user for grant in grants if grant.is_removed)}:
@@ -133,7 +137,9 @@ class Users:
                 await self._v3.call("Auth.UserDelete", name=name)
             if [*found.v2_users.get(name, ())] == [HOSTS]:
                 await self._v2.users.remove(name)
-        present = [grant for grant in grants if not grant.is_removed]
+
+    async def _add_present(self, rows: Collection[Host], found: Accounts) -> None:
+        present = [grant for grant in grants_in(rows) if not grant.is_removed]
         if not present and HOSTS not in found.v3_roles:
             return
         await self._add_role(HOSTS, ALL_KEYS, found)
