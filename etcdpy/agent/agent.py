@@ -338,17 +338,15 @@ class Agent:
             self._accept_renewal(present, x509.load_pem_x509_certificate(renewed.encode()))
 
     def _accept_renewal(self, present: x509.Certificate, renewed: x509.Certificate) -> None:
-        """If the clocks differ by more than a month, each new certificate is due at once."""
         if credentials.is_due(renewed):
             issued = renewed.not_valid_after_utc - credentials.LIFETIME
             clocks = f"this host's clock says {credentials.now():%F}, and that of a member's host {issued:%F}"
             self._renewing.report(f"{clocks}. Set the clocks, as with NTP")
-            if renewed.not_valid_after_utc - present.not_valid_after_utc < credentials.RENEW_AFTER:
-                return
         else:
             self._renewing.clear()
-        replace_file(self._directory.client.certificate, credentials.text_of(renewed).encode())
-        log.info("the certificate was renewed")
+        if credentials.is_improvement(renewed, present):
+            replace_file(self._directory.client.certificate, credentials.text_of(renewed).encode())
+            log.info("the certificate was renewed")
 
     async def _contact(self) -> None:
         """Another agent knows whether this host was removed, and where the members are if all have changed."""

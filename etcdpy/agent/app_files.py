@@ -90,8 +90,10 @@ class AppFiles:
         path = files_of(self._directory, name)[1].certificate
         if path.exists() and credentials.is_due(present := x509.load_pem_x509_certificate(_read(path))):
             renewed = await self._ask({"call": "renew_app", "certificate": credentials.text_of(present)})
-            replace_file(path, renewed["certificate"].encode(), OPEN_FILE)
-            log.info("the certificate of %s was renewed", name)
+            text = renewed["certificate"].encode()
+            if credentials.is_improvement(x509.load_pem_x509_certificate(text), present):
+                replace_file(path, text, OPEN_FILE)
+                log.info("the certificate of %s was renewed", name)
 
     def _names(self) -> list[str]:
         return sorted(path.parent.name for path in self._directory.apps.glob("*/client-key.pem"))

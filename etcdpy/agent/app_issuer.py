@@ -22,6 +22,7 @@ from etcdpy.agent.supervisor import are_all_upgraded
 from etcdpy.agent.users import GUEST, HOSTS, Accounts, Users
 from etcdpy.agent.wire import Message
 from etcdpy.base.pki.certificates import KeyPair
+from etcdpy.base.pki.files import read_certificate
 from etcdpy.client import EtcdError
 from etcdpy.server.login.applications import application_of
 
@@ -84,7 +85,9 @@ class AppIssuer:
         await self.users.reconcile()
         self._refuse_conflict(grant)  # the store may have told of its removal
         log.info("%s on %s has got %s, %s", grant.name, self.roster.name_of(host), rights.prefix, rights.access)
-        certificate = credentials.certify(self.authority, grant.user, key)
+        # It begins with this host's own certificate, which the members accept even if this clock is days ahead.
+        own = read_certificate(self.directory.client.certificate)
+        certificate = credentials.certify(self.authority, grant.user, key, own)
         return {"certificate": credentials.text_of(certificate), "notes": self._notes(before)}
 
     def _refuse_conflict(self, grant: Grant) -> None:

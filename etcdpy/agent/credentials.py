@@ -139,6 +139,11 @@ def is_due(certificate: x509.Certificate) -> bool:
     return not is_valid(certificate) or abs(now() + LIFETIME - certificate.not_valid_after_utc) > RENEW_AFTER
 
 
+def is_improvement(renewed: x509.Certificate, present: x509.Certificate) -> bool:
+    """If the issuer's clock differs by more than a month, each new certificate is due at once."""
+    return not is_due(renewed) or renewed.not_valid_after_utc - present.not_valid_after_utc >= RENEW_AFTER
+
+
 def create_authority(directory: Directory) -> None:
     authority = certificates.make_authority("etcdpy agent CA", AUTHORITY_PERIOD)
     replace_file(directory.authority.key, text_of_key(authority.key).encode())

@@ -15,7 +15,7 @@ import pytest
 
 from etcdpy.agent import credentials, wire
 from etcdpy.agent.addresses import client_url, peer_url
-from etcdpy.agent.app_files import files_of
+from etcdpy.agent.app_files import AppFiles, files_of
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.users import Users
 from etcdpy.base.pki.certificates import describe
@@ -250,5 +250,31 @@ def test_a_backup_with_its_user_does_not_bring_a_removed_application_back(hosts)
         await app(first, "add shop --prefix /shop/")
         assert await is_served(url, *files_of(first.directory, "shop"))
         assert not await is_served(url, kept / "ca.pem", files)
+
+    hosts.run(scenario())
+
+
+@pytest.mark.long
+def test_an_application_works_although_the_clock_of_its_issuer_is_days_ahead(hosts):
+    async def scenario():
+        first = await hosts.first()
+        with patch.object(credentials, "now", return_value=credentials.now() + timedelta(days=3)):
+            await app(first, "add shop --prefix /shop/")
+        assert credentials.is_valid(read_certificate(files_of(first.directory, "shop")[1].certificate))
+
+    hosts.run(scenario())
+
+
+@pytest.mark.long
+def test_a_host_whose_clock_is_months_off_does_not_keep_replacing_the_files(hosts):
+    async def scenario():
+        first = await hosts.first()
+        plain = await hosts.join("plain", first)
+        await app(plain, "add shop --prefix /shop/")
+        await plain.stop()
+        files = plain.files()
+        with patch.object(credentials, "is_due", lambda one: describe(one).common_name.startswith("app@")):
+            await AppFiles(plain.directory, lambda request: ask(plain, first, **request)).maintain()
+        assert [path.name for path, data in plain.files().items() if files[path] != data] == []
 
     hosts.run(scenario())
