@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from ipaddress import ip_address, ip_network
@@ -34,7 +34,9 @@ def is_in_network(address: str, network: Mapping[str, Any]) -> bool:
 
 
 class Askers:
-    def __init__(self) -> None:
+    def __init__(self, on_new: Callable[[Container], None] = lambda _: None) -> None:
+        """`on_new` gets each container of a project once, also if it has not started yet."""
+        self._on_new = on_new
         self.projects = Projects()
         self._daemon: Daemon | None = None
         self._has_tried_docker = asyncio.Event()
@@ -117,7 +119,10 @@ class Askers:
 
     async def _read_projects(self, daemon: Daemon) -> None:
         known = self._of_projects | {one.id: one for one in self._running.values()}
-        self._of_projects = await daemon.labelled(f"{COMPOSE}project", known)
+        found = await daemon.labelled(f"{COMPOSE}project", known)
+        for id in found.keys() - self._of_projects.keys():
+            self._on_new(found[id])
+        self._of_projects = found
         self._update()
 
     def _update(self) -> None:

@@ -10,7 +10,10 @@ from contextlib import suppress
 from typing import Final
 
 from etcdpy.agent.directory import Directory, replace_file
-from etcdpy.registry.dns.wire import encode_labels, labels_of
+from etcdpy.registry.containers.container import Container
+from etcdpy.registry.containers.names import compose_service
+from etcdpy.registry.dns.wire import encode_labels, encode_name, labels_of
+from etcdpy.registry.dns.zone import remember
 
 SAVE_SECONDS: Final = 5.0
 
@@ -25,6 +28,13 @@ class ComposeNames:
                 with suppress(ValueError):
                     self.names[encode_labels(line.lower().split(b"."))] = None
         self._saved = {*self.names}
+
+    def reserve(self, container: Container) -> None:
+        """Compose creates all containers before it starts the first one, which may ask for the others at once. A
+        private service will never be registered, so its name, such as `web.dev`, stays the internet's."""
+        if container.uses_host_ports and (service := compose_service(container)):
+            with suppress(ValueError):
+                remember(self.names, encode_name(f"{service.name}.{service.project}"))
 
     async def keep_saving(self) -> None:
         """Never ends."""

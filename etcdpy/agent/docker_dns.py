@@ -37,8 +37,8 @@ class DockerDns:
         """`address` is the host's, and `chosen` that of `--dns-listen`. `say` gets each new advice."""
         self.listening = [chosen or Address(address, PORT)]
         """By default, the address of Docker's bridge joins it, which no DHCP server changes."""
-        self.askers = Askers()
         self.compose_names = ComposeNames(directory)
+        self.askers = Askers(self.compose_names.reserve)
         self._directory, self._address, self._chosen, self._say = directory, address, chosen, say
         self._bridge = ""
         self._advice = ""

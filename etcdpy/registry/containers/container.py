@@ -62,6 +62,8 @@ class Container:
     """Whether its own settings replace the daemon's in its `resolv.conf`."""
     aliases: frozenset[str] = frozenset()
     """Its further names in its networks."""
+    uses_host_ports: bool = field(default=False, compare=False)
+    """By its settings. `ports` tells that only while it runs."""
 
     @property
     def has_unnamed_image(self) -> bool:
@@ -137,7 +139,8 @@ def read_container(inspected: Mapping[str, Any]) -> Container:
     addresses = {name: _address(one) for name, one in networks.items()}
     ipv6 = {name: _first_address(one.get("GlobalIPv6Address")) for name, one in networks.items()}
     aliases = (one.get("Aliases") for one in networks.values())
-    mode = _text(_object(inspected.get("HostConfig")).get("NetworkMode")) or "default"
+    host = _object(inspected.get("HostConfig"))
+    mode = _text(host.get("NetworkMode")) or "default"
     variables = map(_text, config["Env"] if isinstance(config.get("Env"), list) else ())
     return Container(
         _text(inspected.get("Id")),
@@ -158,6 +161,7 @@ def read_container(inspected: Mapping[str, Any]) -> Container:
         ipv6={name: one for name, one in ipv6.items() if one and one != addresses[name]},
         has_own_dns=_has_own_dns(inspected),
         aliases=frozenset(_text(alias) for listed in aliases if isinstance(listed, list) for alias in listed),
+        uses_host_ports=bool(host.get("PortBindings") or host.get("PublishAllPorts") or mode == "host"),
     )
 
 

@@ -13,7 +13,7 @@ from etcdpy.registry.dns.client_limit import ClientLimit
 from etcdpy.registry.dns.forwarding import Forwarder
 from etcdpy.registry.dns.query import NOTHING, PLAIN_UDP_BYTES, REFUSED, UDP_BYTES
 from etcdpy.registry.dns.responder import Later, Outside, Responder
-from etcdpy.registry.dns.wire import TCP_BYTES
+from etcdpy.registry.dns.wire import TCP_BYTES, labels_of
 
 BURST: Final = 100
 """After this number of packets, the other ports have a turn."""
@@ -144,6 +144,8 @@ class Server:
                 send(response, client)
         elif isinstance(response, Outside) and response.alias is None and not self._forwards_for(host):
             send(response.query.respond(NOTHING, REFUSED, 0, limit), client)
+        elif self._identify and _may_be_compose_name(response) and (known := self._identify(host)):
+            self._answer_after(known, packet, host, limit, lambda response: send(response, client))
         elif response is not None:
             self._complete(response, limit, lambda response: send(response, client))
 
@@ -188,6 +190,11 @@ class _AnyAddress:
     def sendto(self, response: bytes, client: tuple[str, Any, Any]) -> None:
         _, address, destination = client
         self._port.sendmsg([response], destination, 0, address)
+
+
+def _may_be_compose_name(response: Outside | Later | None) -> bool:
+    """With a new client's project, the zone also learns that names such as `api.shop` are not the internet's."""
+    return isinstance(response, Outside) and len(labels_of(response.query.name)) == 2
 
 
 def _bound(address: Address, kind: socket.SocketKind) -> socket.socket:

@@ -203,7 +203,7 @@ class Zone:
             self._entries[key] = entry
         for name, records in (*old.items(), *entry.items()):
             if type(records) is InProject:
-                self._remember(name.removesuffix(self._domain) + b"\0")
+                remember(self._compose_names, name.removesuffix(self._domain) + b"\0")
         for name, records in entry.items():
             found = self._add(name)
             found.entries[key] = records
@@ -215,12 +215,6 @@ class Zone:
             self._prune(name)
         if key != OWN and (self._server in entry) != (self._server in old):
             self._put_own()
-
-    def _remember(self, compose_name: bytes) -> None:
-        self._compose_names.pop(compose_name, None)
-        self._compose_names[compose_name] = None
-        if len(self._compose_names) > KEPT_COMPOSE_NAMES:
-            del self._compose_names[next(iter(self._compose_names))]
 
     def forget_answers(self, name: bytes) -> None:
         if found := self.names.get(name):
@@ -388,6 +382,14 @@ class Zone:
                 return
             label, name = _divided(name)
             del self.names[name].children[label]
+
+
+def remember(compose_names: dict[bytes, None], name: bytes) -> None:
+    """Adds a name such as `api.shop`. At the limit, the one that was added the longest time ago goes."""
+    compose_names.pop(name, None)
+    compose_names[name] = None
+    if len(compose_names) > KEPT_COMPOSE_NAMES:
+        del compose_names[next(iter(compose_names))]
 
 
 def _divided(name: bytes) -> tuple[bytes, bytes]:

@@ -1,0 +1,41 @@
+"""After `compose up`, a container asks for `redis.shop` before that is registered. The internet must not answer."""
+
+import asyncio
+from unittest.mock import Mock
+
+import dns.message
+
+from etcdpy.agent.directory import Directory
+from etcdpy.agent.docker_dns import DockerDns
+from etcdpy.registry.containers.container import read_container
+from etcdpy.registry.dns.responder import Responder
+from etcdpy.registry.dns.server import Server
+from etcdpy.registry.dns.zone import Zone
+from etcdpy.registry.formats import DOMAIN
+from tests.etcdpy.agent.test_askers import INSIDE, Docker
+from tests.etcdpy.registry.test_naming import compose
+
+
+class Created(Docker):
+    async def labelled(self, *_):
+        settings = {"app": {}, "redis": {"PortBindings": {"6379/tcp": [{"HostPort": ""}]}}}
+        return {
+            id: read_container({"Id": id, "Config": {"Labels": compose("shop", id)}, "HostConfig": host})
+            for id, host in settings.items()
+        }
+
+
+def test_a_compose_name_is_the_clusters_as_soon_as_its_container_is_created(tmp_path):
+    async def is_forwarded(name):
+        docker = DockerDns(Directory(tmp_path), "192.0.2.1", None, print)
+        docker.askers.use(Created())
+        zone = Zone(DOMAIN, serial=1, ttl=5, compose_names=docker.compose_names.names)
+        zone.is_complete, result = True, asyncio.Future()
+        internet = Mock(forward=lambda *_: result.set_result(True))
+        server = Server(Responder(zone, forwards=True), internet, None, identify=docker.askers.identify)
+        query = dns.message.make_query(name, "A").to_wire()
+        server._answer(query, INSIDE, 512, lambda *_: result.set_result(False), None)
+        return await result
+
+    assert not asyncio.run(is_forwarded("redis.shop"))
+    assert asyncio.run(is_forwarded("app.shop"))
