@@ -38,6 +38,8 @@ def bids_of(instance: Instance) -> Iterable[Bid]:
 def _service_of(container: str, name: str) -> str:
     """Empty unless the container would also have this name by the agent's rule, as `web` has `web` and `web-80`, and
     as `shop-api-1` has `shop-api`."""
+    if container == name:
+        return container
     with_or_without_port = (name, _LAST_NUMBER.sub("", name))
     if container in with_or_without_port:
         return container
@@ -50,7 +52,8 @@ def strongest(bids: Iterable[Bid]) -> dict[str, Bid]:
     for bid in bids:
         name = bid.name.lower()
         if name not in found or _STRENGTH[bid.reason] > _STRENGTH[found[name].reason]:
-            found[name] = Bid(name, bid.reason, bid.service.lower())
+            service = bid.service.lower()
+            found[name] = bid if name == bid.name and service == bid.service else Bid(name, bid.reason, service)
     return found
 
 
@@ -90,11 +93,16 @@ class Owners:
         old, new = self._of_key.pop(key, ()), tuple(strongest(bids).values())
         if new:
             self._of_key[key] = new
-        before = {bid.name: self._winners(bid.name) for bid in {*old} ^ {*new}}
+        gone = [bid for bid in old if bid not in new]
+        # A bid that others have made, too, changes no owner. Nor does the first one for a name.
+        contesting = [bid for bid in new if (others := self._of_name.get(bid.name)) and bid not in others]
+        before = {bid.name: self._winners(bid.name) for bid in gone + contesting}
         for bid in new:
             self._of_name.setdefault(bid.name, {}).setdefault(bid, {})[key] = None
-        for bid in {*old} - {*new}:
+        for bid in gone:
             self._withdraw(key, bid)
+        if not before:
+            return set()
         changed = (bid for name, won in before.items() for bid in won ^ self._winners(name))
         return {other for bid in changed for other in self._of_name.get(bid.name, {}).get(bid, ())} - {key}
 

@@ -20,6 +20,7 @@ from __future__ import annotations
 import json
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any, Final, NamedTuple
 
@@ -48,6 +49,12 @@ PRIORITY: Final = 10
 WEIGHT: Final = 100
 """SkyDNS's defaults, for entries without a priority or a weight."""
 
+CACHED: Final = 4_096
+"""The instances of a service share most names, and those of a host its address. Errors are not cached, so nothing in
+these caches is longer than DNS allows."""
+
+_cached_name: Final = lru_cache(CACHED)(encode_name)
+
 
 class Service(NamedTuple):
     """The fields of an entry that DNS uses. A SkyDNS record may have texts only, and no `host`."""
@@ -68,19 +75,22 @@ class Service(NamedTuple):
     """Only a SkyDNS record has one. It may be empty."""
 
 
-def read_service(path: Sequence[str], value: str, *, all: bool = False) -> Service | None:
-    """`path` has the parts of the key below the directory of all services. Without `all`, only passing instances."""
+def read_service(
+    path: Sequence[str], value: str, *, all: bool = False, instance: Instance | None = None
+) -> Service | None:
+    """`path` has the parts of the key below the directory of all services. Without `all`, only passing instances.
+    Give the `instance` if the value was read already."""
     skydns = _skydns_fields(value)
     texts = [skydns["text"]] if isinstance(skydns.get("text"), str) else []
-    instance = read("/".join(path[:-1]), path[-1], value)
+    instance = instance or read("/".join(path[:-1]), path[-1], value)
     if instance is None:
         return _with_skydns(Service(texts), skydns) if texts else None
     if not (all or instance.health == PASSING) or not (skydns or path[1:]):
         return None
+    if not skydns:
+        texts = [f"{key}={text}" for key, text in instance.published_attributes.items()]
     service = Service(texts, instance.address, instance.port, instance.protocol, instance.tags)
-    if skydns:
-        return _with_skydns(service, skydns)
-    return service._replace(texts=[f"{key}={text}" for key, text in instance.published_attributes.items()])
+    return _with_skydns(service, skydns) if skydns else service
 
 
 def _with_skydns(service: Service, fields: dict[str, Any]) -> Service:
@@ -102,7 +112,10 @@ def bids_in_dns(path: Sequence[str], instance: Instance | None) -> list[Bid]:
         return []
     if not path[1:]:
         return [Bid(name, Reason.CHOSEN)]
-    own = [bid._replace(name=".".join(reversed(bid.name.split("/")))) for bid in bids_of(instance)]
+    own = [
+        bid._replace(name=".".join(reversed(bid.name.split("/")))) if "/" in bid.name else bid
+        for bid in bids_of(instance)
+    ]
     above = [Bid(".".join(reversed(path[:end])), Reason.CHOSEN) for end in range(1, len(path) - 1)]
     parts = [part for part in (instance.id, *instance.tags) if ":" not in part and "=" not in part]
     return [*own, *above, *(Bid(f"{part}.{name}", Reason.PART) for part in parts)]
@@ -123,13 +136,14 @@ class Encoder:
         *,
         key_ttl: int | None = None,
         maintenance: str | None = None,
+        instance: Instance | None = None,
         ipv6: str = "",
         bids: Sequence[Bid] = (),
         lost: Collection[str] = (),
     ) -> Entry:
         """Returns an empty entry if DNS can't tell anything about it. `ipv6` is a second address. `lost` has the names
         among the `bids` that belong to others, in lower case."""
-        service = read_service(path, value, all=self._all)
+        service = read_service(path, value, all=self._all, instance=instance)
         in_project = [bid.name for bid in bids if bid.reason is Reason.COMPOSE and "." in bid.name]
         entry: dict[bytes, Records] = dict.fromkeys(self._encoded(in_project), InProject())
         if service is None or not (maintenance is None or self._all):
@@ -137,13 +151,13 @@ class Encoder:
         ttl = self._ttl_of(service, key_ttl)
         records: dict[int, list[bytes]] = {} if service.group is None else SkyRecords(service.group, len(path))
         records[TXT] = [*_text_records(service.texts, ttl)]
-        has_key_name = _service_name(path).lower() not in lost
+        key_name = _service_name(path)
+        has_key_name = key_name.lower() not in lost
         entry |= dict.fromkeys(self._names(path, service, lost) if has_key_name else (), records)
         if not service.host:
             return entry
-        address = _ip_address(service.host)
         try:
-            host = encode_name(self._name_of(address) if address else service.host)
+            address, host, reverse = _encode_host(service.host, self._domain)
         except ValueError:
             return {}
         where = address_record(address, ttl) if address else record(CNAME, ttl, host)
@@ -156,18 +170,17 @@ class Encoder:
         if service.is_mail:
             records[MX] = [record(MX, ttl, service.priority.to_bytes(2) + target)]
         owned = [bid.name for bid in bids if bid.reason is not Reason.PART and bid.name.lower() not in lost]
-        further = [name for name in owned if name != _service_name(path)]
+        further = [name for name in owned if name != key_name]
         names = self._encoded([*further, *(f"_{name}._{service.protocol}" for name in further)])
         entry = dict.fromkeys(names, Secondary(records)) | entry
         entry |= dict.fromkeys(self._encoded({*in_project} & {*owned}), InProject(records))
         if address:
             entry[host] = {kind_of(where): [where]}
         if address and not _hidden_parts(path):
-            back = [
-                record(PTR, ttl, one) for one in self._encoded([_service_name(path)] if has_key_name else owned[:1])
-            ]
-            for own in (address, second or address):
-                entry[encode_name(own.reverse_pointer)] = {PTR: back[-1:]}
+            back = [record(PTR, ttl, one) for one in self._encoded([key_name] if has_key_name else owned[:1])]
+            entry[reverse] = {PTR: back[-1:]}
+            if second:
+                entry[_cached_name(second.reverse_pointer)] = entry[reverse]
         return entry
 
     def encode_reverse(
@@ -195,9 +208,6 @@ class Encoder:
         kept = [one for one in (*own_and_above, *aliases) if one.lower() not in lost]
         return [*self._encoded(kept), *([] if path[1:] else [encode_name(self._domain)])]
 
-    def _name_of(self, address: IPv4Address | IPv6Address) -> str:
-        return f"{address.exploded.replace('.', '-').replace(':', '-')}.{ADDRESSES}.{self._domain}"
-
     def _target(self, path: Sequence[str], service: Service, host: bytes) -> bytes:
         """With `targetstrip`, SkyDNS shortens the name of the host, or for an address the name of the key."""
         if not service.target_strip:
@@ -212,11 +222,23 @@ class Encoder:
     def _encoded(self, names: Iterable[str]) -> Iterator[bytes]:
         """Without names that DNS can't express. Programs ask for other letters than ASCII in Punycode, or in UTF-8."""
         for name in names:
-            with suppress(ValueError):
-                yield encode_name(f"{name}.{self._domain}")
+            try:  # noqa: SIM105, because `suppress` takes longer than the rest
+                yield _cached_name(f"{name}.{self._domain}")
+            except ValueError:
+                pass
             if not name.isascii():
                 with suppress(ValueError):
                     yield encode_name(f"{name}.{self._domain}".encode("idna").decode())
+
+
+@lru_cache(CACHED)
+def _encode_host(host: str, domain: str) -> tuple[IPv4Address | IPv6Address | None, bytes, bytes]:
+    """Its address, its name, and the reverse name of the address. Raises ValueError."""
+    address = _ip_address(host)
+    if address is None:
+        return None, encode_name(host), b""
+    label = address.exploded.replace(".", "-").replace(":", "-")
+    return address, encode_name(f"{label}.{ADDRESSES}.{domain}"), encode_name(address.reverse_pointer)
 
 
 def _service_name(path: Sequence[str]) -> str:
@@ -225,7 +247,10 @@ def _service_name(path: Sequence[str]) -> str:
 
 def _hidden_parts(path: Sequence[str]) -> int:
     """The number of parts up to the last one that the store hides."""
-    return max((number for number, part in enumerate(path, 1) if part.startswith("_")), default=0)
+    count = len(path)
+    while count and not path[count - 1].startswith("_"):
+        count -= 1
+    return count
 
 
 def _text_records(texts: Iterable[str], ttl: int) -> Iterator[bytes]:

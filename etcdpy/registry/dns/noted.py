@@ -93,7 +93,8 @@ class NotedZone:
         bids = bids_in_dns(path, instance)
         for rival in self._owners.put(key, bids):
             self._encode(rival)
-        self._zone.put(key, encode(path, value, ipv6=notes.ipv6, bids=bids, lost=self._owners.lost_by(key)))
+        lost = self._owners.lost_by(key)
+        self._zone.put(key, encode(path, value, instance=instance, ipv6=notes.ipv6, bids=bids, lost=lost))
 
 
 def _read_claims(below: str, path: Sequence[str], value: str, **_: object) -> _Registrar:
