@@ -99,6 +99,8 @@ class Host:
     async def start(self, **flags) -> Host:
         await self.launch(**flags)
         await self.until(lambda: self.state.role in (Role.PLAIN, Role.MEMBER) and self.directory.control.exists())
+        if self.state.voters == [self.state.address]:  # the only member first listens for a clone
+            await self.until(lambda: self.server)
         return self
 
     async def until(self, condition) -> None:

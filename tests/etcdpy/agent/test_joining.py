@@ -209,7 +209,7 @@ def test_a_first_host_that_began_without_a_network_moves_to_it_unless_another_ha
         await alone.start(init=True, address=None)
         route = alone.address
         assert await starting.present_address(joined.state) == joined.address
-        await alone.until(lambda: alone.state.voters == [alone.address])
+        await alone.until(lambda: alone.state.voters == [alone.address] and alone.server)
         assert await hosts.new("later").prepare(join=alone.address, token=await alone.token())
         route = new_address()
         assert await starting.present_address(alone.state) == alone.address
