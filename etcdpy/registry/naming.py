@@ -59,7 +59,7 @@ def strongest(bids: Iterable[Bid]) -> dict[str, Bid]:
 
 def winners(bids: Collection[Bid]) -> set[Bid]:
     """Of the different bids for one name."""
-    stated = {bid.reason: bid for bid in bids if bid.reason not in _BY_REGISTRATOR}
+    stated: dict[Reason, Bid] = {bid.reason: bid for bid in bids if bid.reason not in _BY_REGISTRATOR}
     ranked = {bid: _presumed(bid, stated) if bid.reason in _BY_REGISTRATOR else bid for bid in bids}
     first = max((bid.reason for bid in ranked.values()), key=_STRENGTH.__getitem__)
     best = {bid for bid in bids if ranked[bid].reason is first}
