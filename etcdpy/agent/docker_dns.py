@@ -16,10 +16,9 @@ from etcdpy.agent import docker_advice
 from etcdpy.agent.askers import MOST_CLIENTS, Askers, is_in_network
 from etcdpy.agent.compose_names import ComposeNames
 from etcdpy.agent.containers import docker_url
-from etcdpy.agent.directory import Directory
+from etcdpy.agent.directory import Directory, replace_file
 from etcdpy.agent.docker_advice import Resolver
 from etcdpy.agent.problems import Problem
-from etcdpy.base.pki.files import FILE_MODE
 from etcdpy.registry.containers.container import Container
 from etcdpy.registry.containers.daemon import FAILURES, Daemon, StaleSocket, connect
 from etcdpy.registry.dns.address import PORT, Address
@@ -43,7 +42,12 @@ class DockerDns:
         self._bridge = ""
         self._advice = ""
         self._has_docker = False
-        self._was_asked = directory.asked.exists()
+        self._asked_at = ""
+        """The advised address at the time of a container's query. That query proves nothing about another one."""
+        with suppress(OSError):
+            self._asked_at = directory.asked.read_text(errors="replace")
+        self._was_asked = False
+        self._bridge_error = ""
         self._clients: set[str] = set()
         """Those that have asked since the last look at Docker's networks, until one of them is a container."""
         self._running: Mapping[str, Container] = {}
@@ -58,7 +62,10 @@ class DockerDns:
         """For `status`. A host needs no Docker."""
         if not self._has_docker:
             return ""
-        return docker_advice.problem(self._advised, self._own, self._host(), self._seen, was_asked=self._was_asked)
+        found = docker_advice.problem(self._advised, self._own, self._host(), self._seen, was_asked=self._was_asked)
+        if found and self._bridge_error:
+            return f"can't listen on {self._bridge_error}. Free that port. Otherwise, {found}"
+        return found
 
     def show(self, running: Mapping[str, Container]) -> None:
         """The registrar calls it after each change, and once a minute."""
@@ -79,7 +86,6 @@ class DockerDns:
             self._has_docker = False
             with suppress(StaleSocket, *FAILURES):  # the registrar reports them
                 async with connect(docker_url()) as daemon:
-                    self._has_docker = True
                     self.askers.use(daemon)
                     while True:
                         await self._inspect(daemon, server)
@@ -118,15 +124,18 @@ class DockerDns:
         if bridge := address_of_interface(options.get(BRIDGE_NAME, "")):
             await self._listen_at(Address(bridge, self.listening[0].port), server)
         self._find_container_among_clients(networks)
+        self._has_docker, self._was_asked = True, self._asked_at == str(self._advised)
         await self.askers.refresh(daemon, default)
         await self._read_settings(daemon)
 
     async def _listen_at(self, bridge: Address, server: Server) -> None:
+        self._bridge_error = ""
         if self._chosen is None and bridge not in self.listening:
             try:
                 await server.listen(bridge)
             except OSError as error:
-                self._binding.report(f"{bridge}: {error.strerror}")
+                self._bridge_error = f"{bridge}: {error.strerror}"
+                self._binding.report(self._bridge_error)
             else:
                 self.listening.append(bridge)
         self._bridge = bridge.host if bridge.reaches(self.listening) else ""
@@ -137,9 +146,9 @@ class DockerDns:
         inside = (one for one in clients if any(is_in_network(one, network) for network in networks))
         is_forwarded = clients and self._seen and not docker_advice.is_usable(self._advised) and self._seen.has_domain
         if is_forwarded or any(not Address(one, 0).is_own for one in inside):
-            self._was_asked = True
+            self._asked_at = str(self._advised)
             with suppress(OSError):  # then the next start waits for another query
-                self._directory.asked.touch(FILE_MODE)
+                replace_file(self._directory.asked, self._asked_at.encode())
 
     async def _read_settings(self, daemon: Daemon) -> None:
         usual = (one for one in self._running.values() if one.addresses and not one.has_own_dns)

@@ -243,3 +243,20 @@ def test_no_name_leads_elsewhere_while_containers_and_the_agent_start_and_stop(n
         machine.docker("kill", "--signal=TERM", "app")  # which it ignores
         found["while it stops"] = machine.docker("exec", "app", *look_up)
     assert found == dict.fromkeys(found, f"-\n-\n-\n-\n{machine.address}"), found
+
+
+@pytest.mark.long
+def test_status_notices_another_server_on_dockers_bridge_although_containers_have_asked(network, resolver, tmp_path):
+    flags = ("--dns=172.17.0.1", "--dns-search=services.internal", "--dns-search=corp.test")
+    with Machine(network, resolver, tmp_path, "a", *flags) as machine:
+        machine.agent.start("--init").wait_for('"dns": ["172.17.0.1"')
+        machine.docker("network", "create", "own")
+        machine.run("app", "sh", "-c", "nslookup wiki.corp.test; sleep 999", options=["--network=own"])
+        eventually(machine.agent.directory.asked.exists, "a query", seconds=60)
+        machine.agent.stop()
+        machine.run("other", "httpd", "-f", options=["--network=own", "--publish=172.17.0.1:53:53/udp"])
+        machine.agent.start()
+        cure = rf'172.17.0.1:53: Address already in use.*"dns": \["{machine.address}"'
+        eventually(lambda: re.search(cure, machine.notes()), "note", seconds=30)
+        machine.docker("rm", "--force", "other")
+        eventually(lambda: "DNS" not in machine.notes(), "no note", seconds=60)
