@@ -147,7 +147,7 @@ class Servers(NamedTuple):
     async def serve_dns(self, docker: DockerDns, monitor: Monitor, etcd: AsyncClient, address: str) -> None:
         settings = Settings(docker.listening, DOMAIN, [RESOLV_CONF], SERVICES, DNS_TTL, client_limit=0, all=False)
         nearby = partial(is_nearby, (address, docker.listening[0].host))
-        settings = settings._replace(forwards_for=nearby, hidden_from=docker.hidden_from)
+        settings = settings._replace(forwards_for=nearby, hidden_from=docker.hidden_from, is_search_domain=True)
         settings = settings._replace(identify=docker.askers.identify, compose_names=docker.compose_names.names)
         await serve_dns(etcd, settings, monitor, docker.run, lambda _: docker.compose_names.keep_saving())
 

@@ -88,6 +88,7 @@ class Settings(NamedTuple):
     hidden_from: Callable[[str], Collection[bytes]] | None = None
     identify: Callable[[str], asyncio.Future[None] | None] | None = None
     compose_names: dict[bytes, None] | None = None
+    is_search_domain: bool = False
 
 
 @click.command()
@@ -161,7 +162,14 @@ async def serve_dns(
             zone.set_addresses(hosts(await own_address_async(etcd.session)))
 
     addresses = hosts(own_address(etcd.session, 0))
-    zone = Zone(domain, serial=int(time.time()), ttl=ttl, addresses=addresses, compose_names=settings.compose_names)
+    zone = Zone(
+        domain,
+        serial=int(time.time()),
+        ttl=ttl,
+        addresses=addresses,
+        compose_names=settings.compose_names,
+        is_search_domain=settings.is_search_domain,
+    )
     # Without --forward, only the addresses of registered host names are asked for.
     forwarder = Forwarder(Upstreams(settings.forward or [RESOLV_CONF], settings.listen))
     limit = ClientLimit(settings.client_limit) if settings.client_limit else None

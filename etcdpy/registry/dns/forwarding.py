@@ -67,14 +67,16 @@ class Forwarder:
         task.add_done_callback(self._clients.discard)
 
     async def _forward(self, outside: Outside, limit: int, send: Callable[[bytes], None]) -> None:
-        query, alias = outside
-        send(await (self._complete(query, alias, limit) if alias else self._relay(query, limit)))
+        query, alias, fallback = outside
+        send(await (self._complete(query, alias, limit) if alias else self._relay(query, fallback, limit)))
 
-    async def _relay(self, query: Query, limit: int) -> bytes:
+    async def _relay(self, query: Query, fallback: Answer | None, limit: int) -> bytes:
         """The answer of another server, with all its records and flags."""
         found = await self._ask(query.packet, query.end, with_tcp=limit == TCP_BYTES)
         if found is None:
             return query.respond(NOTHING, SERVFAIL, RECURSION_AVAILABLE, limit)
+        if fallback and found[3] & 0xF == NXDOMAIN:
+            return query.respond(fallback, NOERROR, RECURSION_AVAILABLE, limit)
         if found[4:6] == bytes(2):  # clients ignore a response without their question
             return query.respond(NOTHING, found[3] & 0xF, RECURSION_AVAILABLE, limit)
         if len(found) > query.limit(limit):

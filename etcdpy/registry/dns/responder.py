@@ -44,6 +44,8 @@ class Outside(NamedTuple):
 
     query: Query
     alias: Answer | None = None
+    fallback: Answer | None = None
+    """The answer if they say that the name doesn't exist."""
 
 
 class Later(NamedTuple):
@@ -137,7 +139,9 @@ class Responder:
         answer = self._zone.answer(query.name, query.kind)
         if answer is None and self._forwards:  # only then can this server be a container's resolver
             answer = self._zone.answer_plain(query.name, query.kind)
-        if (self._forwards and (answer is None or answer.beyond)) or (answer and answer.owner):
+            if answer is None:
+                return Outside(query, fallback=self._zone.answer_dotted(query.name, query.kind))
+        if answer and (answer.owner or (self._forwards and answer.beyond)):
             return Outside(query, answer)
         if answer is None:
             return query.respond(NOTHING, REFUSED, self._flags, limit)

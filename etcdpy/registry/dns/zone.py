@@ -159,7 +159,10 @@ class Zone:
         ttl: int,
         addresses: Iterable[str] = (),
         compose_names: dict[bytes, None] | None = None,
+        is_search_domain: bool = False,
     ) -> None:
+        self._is_search_domain = is_search_domain
+        """Whether clients try each short name here first. Only a service may then hide a machine of that name."""
         self._compose_names = {} if compose_names is None else compose_names
         """Names such as `api.shop`, also those that have no instance any more. The last one has changed last."""
         self.is_complete = False
@@ -172,7 +175,7 @@ class Zone:
         self._entries: dict[str, Entry] = {}
         self._patterns: dict[tuple[bytes, ...], Name] = {}
         """What queries with wildcards have found since the last change."""
-        server = encode_name(f"ns.{domain}")
+        server = encode_name(f"ns.{ADDRESSES}.{domain}" if is_search_domain else f"ns.{domain}")
         negative = min(ttl, NEGATIVE_SECONDS)
         numbers = struct.pack(">5I", serial, 3600, 600, 86400, negative)
         authority = record(SOA, negative, server + encode_name(f"hostmaster.{domain}") + numbers)
@@ -187,7 +190,7 @@ class Zone:
         self._put_own()
 
     def _put_own(self) -> None:
-        """This server is called `ns`. While a service has this name, it is `ns.addr`."""
+        """This server is called `ns`. In a search domain, and while a service has this name, it is `ns.addr`."""
         found = self.names.get(self._server)
         is_taken = found is not None and any(key != OWN for key in found.entries)
         server = self._server.removesuffix(self._domain) + self._of_addresses if is_taken else self._server
@@ -226,7 +229,7 @@ class Zone:
     def answer(self, name: bytes, kind: int) -> Answer | None:
         """Returns None for a name outside the domain, unless it is the reverse name of a known address."""
         found = self._find(name)
-        if found is None or found.is_only_project:
+        if found is None or found.is_only_project or self._is_only_suffix(name, found):
             return Answer(authority=self._no_records, exists=False) if self.contains(name) else None
         question = struct.pack(">HH", kind, IN)
         if kept := found.answers.get(question):
@@ -248,6 +251,14 @@ class Zone:
             found.answers[question] = answer
         return answer
 
+    def _is_only_suffix(self, name: bytes, found: Name) -> bool:
+        """Whether a short name such as `wiki` exists only because of `db.wiki`. An empty answer would end musl's
+        search. Recursive resolvers need one for `_tcp` and `addr`, on their way to the names below."""
+        if found.entries or not self._is_search_domain:
+            return False
+        label, parent = _divided(name)
+        return parent == self._domain and not label.startswith(b"_") and name != self._of_addresses
+
     def answer_plain(self, name: bytes, kind: int) -> Answer | None:
         """The addresses of `web.DOMAIN` for the name `web`, or None. On a container's own network, Docker sets
         `ndots:0`, and musl then never adds the search domain. Every resolver first tries `api.shop` without it, and
@@ -265,6 +276,16 @@ class Zone:
         if records := found.records(kind):
             return Answer([SAME_NAME + one for one in records])
         return self._follow(found, name, kind, has_ended=True)
+
+    def answer_dotted(self, name: bytes, kind: int) -> Answer | None:
+        """The addresses of `blog.web.1.DOMAIN` for `blog.web.1`, or None. glibc adds the search domain if no other
+        server has such a name, but musl never does. Other servers go first, so that a container named `example.org`
+        doesn't take that site from all others."""
+        found = self.names.get(name[:-1] + self._domain)
+        if not (found and kind in (A, AAAA) and self.is_complete and (found.records(A) or found.records(AAAA))):
+            return None
+        records = [SAME_NAME + one for one in found.records(kind)]
+        return Answer(records, authority=() if records else self._no_records)
 
     def _follow(self, found: Name, name: bytes, kind: int, *, has_ended: bool = False) -> Answer:
         """Follows registered host names, which may lead to further ones. Each alias adds a CNAME record. The first name
