@@ -35,8 +35,10 @@ from cluster.tls.certificate import (
     names_one_of,
     shown_by,
 )
+from cluster.tls.certificate_request import name_authorities
 from cluster.tls.ciphers import openssl_ciphers
 from cluster.tls.loader import Loader
+from cluster.tls.native import Unavailable
 from cluster.tls.refusals import RefusalLog
 from cluster.tls.revocations import Revocations
 from cluster.tls.session_cache import disable_session_cache
@@ -121,6 +123,14 @@ def load(config: TlsConfig) -> Loaded:
     read = {path: _certificates(path, config.loader) for path in filter(None, paths)}
     authorities = frozenset(read[config.trusted_ca_file] if config.trusted_ca_file else ())
     revoked = revocations.among(authorities)
+    if config.verify_clients and config.trusted_ca_file:
+        try:
+            name_authorities(server, read[config.trusted_ca_file])
+        except (Unavailable, ValueError) as error:
+            log.warning(
+                "TLS handshakes name no authorities, so a client with several certificates may show the wrong one",
+                extra={"fields": {"ca_file": config.trusted_ca_file, "reason": str(error)}},
+            )
     expiries = {path: min(each.not_valid_after_utc.timestamp() for each in found) for path, found in read.items()}
     calling = read[config.client_cert_file or config.cert_file][0]
     return Loaded(server, client, revocations, expiries, revoked, calling)
