@@ -37,7 +37,7 @@ HOT = {
     "etcdpy/server/login": "credentials policy rate_limit verifier",
     "etcdpy/server/member": "commands data_hash events state_machine",
     "etcdpy/server/monitoring": "sources",
-    "etcdpy/server/process": "memory record scheduler work",
+    "etcdpy/server/process": "memory record scheduler tls_layer work",
     "etcdpy/base/protocol": "framing",
     "etcdpy/server/v2": "errors service state_machine",
     "etcdpy/server/v2/api": "counters keys parse reads render watch",

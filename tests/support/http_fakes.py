@@ -15,8 +15,10 @@ from cluster.errors import RequestTimeout
 from cluster.members.membership import Member, Membership, MembershipError
 from cluster.node import NodeStatus
 from cluster.state_machine import Position
+from cluster.tls.contexts import Tls
 from cluster.transport.dial import DialError
 from cluster.transport.stats import TransportStats
+from etcdpy.base.golang.url import Url
 from etcdpy.server.cluster_service import ClusterService
 from etcdpy.server.config.config import Config
 from etcdpy.server.login.policy import Policy, Users
@@ -24,8 +26,11 @@ from etcdpy.server.member.ports import Peers, open_ports
 from etcdpy.server.member.state_machine import StateMachine
 from etcdpy.server.member.stop_deadline import StopDeadline
 from etcdpy.server.monitoring.sources import Sources
+from etcdpy.server.process.acceptor import Acceptor
+from etcdpy.server.process.descriptors import limit_for_clients
 from etcdpy.server.v2.store.store import Store
 from raft.messages import ConfChange, ConfChangeType, Role
+from tests.support.ports import free_port
 
 START_NS = 1_700_000_000_000_000_000
 FORM = "application/x-www-form-urlencoded"
@@ -255,7 +260,7 @@ async def _no_answer(url: str, path: str) -> NoReturn:
 
 @contextlib.asynccontextmanager
 async def running_api(
-    at_start: Callable[[FakeNode], None] = lambda node: None, tls: Any = None, **options: Any
+    at_start: Callable[[FakeNode], None] = lambda node: None, tls: Tls | None = None, **options: Any
 ) -> AsyncIterator[Api]:
     """`options` are fields of `Config`. `at_start` may change the node before the APIs first see it."""
     config = Config(**{"bcrypt_cost": 4, **options})
@@ -265,16 +270,25 @@ async def running_api(
     loop = asyncio.get_running_loop()
     peers = Peers(TransportStats(), lambda handler: handler, _no_answer)
     listeners = open_ports(config, cluster, node.state, peers, Sources())
-    servers = [await loop.create_server(listener.protocol, "127.0.0.1", 0, ssl=tls) for listener in listeners]
-    ports = [server.sockets[0].getsockname()[1] for server in servers]
+    acceptor, servers = Acceptor(), []
+    if tls is None:
+        servers = [await loop.create_server(listener.protocol, "127.0.0.1", 0) for listener in listeners]
+        ports = [server.sockets[0].getsockname()[1] for server in servers]
+    else:  # with the member's own TLS layer
+        ports = [free_port() for _ in listeners]
+        for port, listener in zip(ports, listeners, strict=True):
+            await acceptor.listen(Url("https", "127.0.0.1", port), listener.protocol, tls, limit_for_clients())
+        await acceptor.start()
     try:
         yield Api(node, *ports)
     finally:
-        for server, listener in zip(servers, listeners, strict=True):
+        for server in (acceptor, *servers):
             server.close()
+        for listener in listeners:
             if listener.drain is not None:
                 await listener.drain(StopDeadline())
             await listener.close(StopDeadline())
+        for server in servers:
             await server.wait_closed()
 
 

@@ -112,12 +112,11 @@ class Connection:
         self.output.resume()
 
     def eof_received(self) -> bool:
-        """The client sends no more, but may wait for responses. Then the connection is closed after the last one.
-        asyncio's TLS has no half-closed connections."""
+        """The client sends no more, but may wait for responses. Then the connection is closed after the last one."""
         self.has_all_input = True
         self.share.hang_up()
         self._port.batch.flush()
-        if self.share.has_tls or self._is_closing:
+        if self._is_closing:
             return False
         self.on_change()
         self.limit_endless_response()
@@ -456,15 +455,15 @@ class Connection:
         return not self.open_calls()
 
     def _end_or_linger(self) -> None:
-        """The response is out. A client that still sends would lose it to a reset (`linger.py`). Without TLS, it can be
-        told that no more will come. With TLS, only closing tells that, and a refusal has no other end."""
-        may_send = self._request is not None or (self._is_refused and not self.share.has_tls)
+        """The response is out. A client that still sends would lose it to a reset (`linger.py`). So it is only told
+        that no more will come."""
+        may_send = self._request is not None or self._is_refused
         if self.has_all_input or not may_send:
             self.close()
         elif self._timer is None:
             self._timer = LingerTimer(self.share, self.close)
             self._port.batch.flush()
-            if not (self.framing.keep_alive or self.share.has_tls or self.link.transport.is_closing()):
+            if not (self.framing.keep_alive or self.link.transport.is_closing()):
                 with suppress(OSError):
                     self.link.transport.write_eof()
 

@@ -36,11 +36,11 @@ class Link:
 
     def progress(self) -> tuple[int, int]:
         """The bytes in the kernel's buffer. If there are any, also those that the client has taken from it. The kernel
-        tells, because TLS hides one of our buffers, and these fill only when the kernel's is full."""
+        tells, because our own buffer fills only when the kernel's is full."""
         try:
             raw = self.transport.get_extra_info("socket")
             return (0, 0) if raw is None else send_progress(raw)
-        except (AttributeError, OSError, TypeError, ValueError):  # the socket is closed, or asyncio's TLS transport
+        except (OSError, TypeError, ValueError):  # the socket is closed
             return 0, 0
 
     def abort(self) -> None:

@@ -1,27 +1,26 @@
 """The TLS handshake of one accepted connection (docs/decisions/0013-tls-handshakes-in-a-thread.md).
 
-The event loop's TLS layer is the fastest for data, but would compute the handshake in the loop. So a `Handshake` lets
-`start_tls` create that layer, takes its place as the socket's protocol, and moves the handshake's bytes between the
-socket and `HandshakeThread`. Then it gives the socket back, and the layer finds a complete handshake:
+A `Handshake` is the socket's first protocol, and moves bytes between the socket and `HandshakeThread`:
 
     during the handshake:  socket <-> Handshake <-> OpenSSL, in the thread
-    afterwards:            socket <-> the loop's TLS layer and OpenSSL <-> the port's protocol
+    afterwards:            socket <-> TlsLayer and OpenSSL <-> the port's protocol
 
-OpenSSL's buffers have no lock. So during a step, nothing may reach the layer, not even the end of the connection.
+OpenSSL's buffers have no lock. So during a step, the event loop must not touch them.
 """
 
 from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable
+import ssl
 from typing import Final, cast
 
-from cluster.tls.contexts import HANDSHAKE_SECONDS, SHUTDOWN_SECONDS, ProtocolFactory, Tls
-from cluster.tls.takeover import ServerConnection, takers
+from cluster.tls.contexts import HANDSHAKE_SECONDS, ProtocolFactory, Tls
+from cluster.tls.takeover import ServerConnection
 from etcdpy.server.process.handshake_queue import HandshakeQueue
 from etcdpy.server.process.handshake_thread import HandshakeThread, Outcome
 from etcdpy.server.process.system import has_hung_up
+from etcdpy.server.process.tls_layer import TlsLayer
 
 READ_BYTES: Final = 16 << 10
 """The most that is read for one step. The rest waits in the kernel."""
@@ -39,10 +38,9 @@ class Handshake(asyncio.BufferedProtocol):
         self._buffer = bytearray()
         self._unread = b""
         self._transport: asyncio.Transport | None = None
-        self._layer: asyncio.BufferedProtocol | None = None
         self._connection: ServerConnection | None = None
         self._has_turn = self._is_in_thread = self._needs_data = self._is_refused = False
-        self._lost_by: type[OSError] | None = None
+        self._ended = asyncio.Event()  # the handshake is complete, or the connection is lost
 
     async def run(self, protocol: ProtocolFactory) -> None:
         """Gives the connection to `protocol`, or closes it and logs the reason. Raises OSError if the client has left
@@ -61,48 +59,31 @@ class Handshake(asyncio.BufferedProtocol):
                 self._client.close()
             elif not is_connected:
                 self._transport.abort()
+            # uvloop's transport keeps its first protocol, also if its creation is cancelled.
+            self._transport, self._connection, self._unread, self._buffer = None, None, b"", bytearray()
             if not self._is_in_thread:
-                self._transport = None  # a cycle: uvloop's keeps its protocol if its creation is cancelled
                 self._end_turn()
 
     async def _connect(self, protocol: ProtocolFactory) -> bool:
-        loop, guard = asyncio.get_running_loop(), self._tls.guard(protocol)()
-        taker: list[Callable[[ServerConnection], None]] = [self._take_over]
-        takers.set(taker)
-        try:
-            transport, _ = await loop.connect_accepted_socket(lambda: self, self._client)
-            if transport.is_closing():
-                raise ConnectionResetError("the client has left")
-            encrypted = await loop.start_tls(
-                transport,
-                guard,
-                self._tls.accepting(),
-                server_side=True,
-                ssl_handshake_timeout=HANDSHAKE_SECONDS,
-                ssl_shutdown_timeout=SHUTDOWN_SECONDS,
-            )
-        except ConnectionAbortedError:
-            self._refuse(f"no complete handshake within {HANDSHAKE_SECONDS:g} s")
-            return False
-        except ConnectionError:
+        loop = asyncio.get_running_loop()
+        transport, _ = await loop.connect_accepted_socket(lambda: self, self._client)
+        wrapped = self._tls.accepting().wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_side=True)
+        connection = self._connection = cast(ServerConnection, wrapped)
+        if self._step():
+            timer = loop.call_later(HANDSHAKE_SECONDS, self._time_out, transport)
+            try:
+                await self._ended.wait()
+            finally:
+                timer.cancel()
+        if transport.is_closing():
             self._refuse("the client left during the handshake (it may not trust our certificate)")
             return False
-        finally:
-            taker.clear()
-        if encrypted is None or transport.is_closing():
-            return False
-        transport.resume_reading()
-        guard.connection_made(encrypted)
-        if self._unread and not transport.is_closing():
-            _feed(cast(asyncio.BufferedProtocol, transport.get_protocol()), self._unread)
+        TlsLayer(transport, connection).start(self._tls.guard(protocol)(), self._unread)
         return True
 
-    def _take_over(self, connection: ServerConnection) -> None:
-        """The layer calls this when it begins the handshake, and looks into the buffers once more afterwards."""
-        assert self._transport is not None
-        self._connection, self._layer = connection, cast(asyncio.BufferedProtocol, self._transport.get_protocol())
-        self._transport.set_protocol(self)
-        asyncio.get_running_loop().call_soon(self._take_first_step)
+    def _time_out(self, transport: asyncio.Transport) -> None:
+        self._refuse(f"no complete handshake within {HANDSHAKE_SECONDS:g} s")
+        transport.abort()
 
     def _refuse(self, reason: str) -> None:
         if not self._is_refused:
@@ -117,10 +98,6 @@ class Handshake(asyncio.BufferedProtocol):
             turn.set_result(None)
         return self._has_turn
 
-    def _take_first_step(self) -> None:
-        if not self._step():
-            self._end_turn()
-
     def _step(self) -> bool:
         if self._connection is None or self._transport is None or self._transport.is_closing():
             return False
@@ -133,20 +110,13 @@ class Handshake(asyncio.BufferedProtocol):
     def _stepped(self, outcome: Outcome) -> None:
         self._is_in_thread = False
         self._end_turn()
-        transport, connection, layer = self._transport, self._connection, self._layer
-        assert transport is not None
-        assert connection is not None
-        assert layer is not None
-        if transport.is_closing():
-            self._report_loss()
-        elif outcome is True:
-            # The first request may have come with the handshake. It must wait for the checks of the certificate.
-            self._unread = connection.incoming.read() + self._unread
-            self._connection = self._layer = None
-            transport.set_protocol(layer)
-            _feed(layer, b"")
+        transport, connection = self._transport, self._connection
+        if transport is None or connection is None or transport.is_closing():
+            return
+        transport.write(connection.outgoing.read())
+        if outcome is True:
+            self._ended.set()
         else:
-            transport.write(connection.outgoing.read())
             transport.resume_reading()
             if outcome is False:
                 self._needs_data = True
@@ -167,12 +137,6 @@ class Handshake(asyncio.BufferedProtocol):
             self._has_turn = False
             self._queue.release()
 
-    def _report_loss(self) -> None:
-        """This ends `start_tls`."""
-        if self._layer is not None and self._lost_by is not None and not self._is_in_thread:
-            layer, self._layer, self._connection = self._layer, None, None
-            layer.connection_lost(self._lost_by())
-
     # What the event loop calls.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -187,12 +151,4 @@ class Handshake(asyncio.BufferedProtocol):
             self._ask_for_turn()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        is_late = isinstance(exc, ConnectionAbortedError)
-        self._lost_by = ConnectionAbortedError if is_late else ConnectionResetError
-        self._report_loss()
-
-
-def _feed(layer: asyncio.BufferedProtocol, data: bytes) -> None:
-    """Does what a transport does with data from its socket."""
-    memoryview(layer.get_buffer(len(data)))[: len(data)] = data
-    layer.buffer_updated(len(data))
+        self._ended.set()

@@ -309,15 +309,13 @@ def test_a_shutdown_waits_for_a_response_but_not_for_an_idle_connection(path: st
     in_simulated_time(scenario())
 
 
-@pytest.mark.parametrize(("extra", "stays_open"), [({}, True), ({"sslcontext": Mock()}, False)])
-def test_only_a_connection_without_tls_can_be_half_closed(extra: dict[str, Mock], stays_open: bool) -> None:
-    """With TLS, asyncio would log a warning for each such client."""
-
+@pytest.mark.parametrize("extra", [{}, {"sslcontext": Mock()}], ids=["plain", "tls"])
+def test_a_connection_can_be_half_closed(extra: dict[str, Mock]) -> None:
     async def scenario() -> None:
         connection = server_of(read_body)()
         connection.connection_made(open_transport(**extra))
         connection.data_received(HEAD)
-        assert connection.eof_received() is stays_open  # type: ignore[func-returns-value]
+        assert connection.eof_received() is True  # type: ignore[func-returns-value]
         connection.connection_lost(None)
 
     in_simulated_time(scenario())

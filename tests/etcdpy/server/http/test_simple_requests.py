@@ -678,19 +678,6 @@ def test_a_slow_reader_that_sends_no_more_gets_all_its_responses() -> None:
     in_loop(test)
 
 
-def test_with_tls_the_connection_ends_when_the_client_sends_no_more() -> None:
-    """TLS has no half-closed connections."""
-
-    def test(bench: Bench) -> None:
-        bench.keys.answer = None
-        bench.receive(get())
-        bench.transport.get_extra_info = Mock(side_effect={"sslcontext": Mock()}.get)  # type: ignore[method-assign]
-        bench.connection.connection_made(bench.transport)
-        assert not bench.connection.eof_received()
-
-    in_loop(test)
-
-
 @pytest.mark.parametrize("end", [Connection.close, Connection.abort])
 def test_the_waiting_responses_are_sent_before_the_connection_ends(end: Callable[[Connection], None]) -> None:
     def test(bench: Bench) -> None:

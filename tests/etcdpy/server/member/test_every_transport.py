@@ -7,7 +7,6 @@ import json
 import os
 import re
 import socket
-import ssl
 import stat
 import sys
 import time
@@ -20,6 +19,7 @@ import ngh2
 import pytest
 import uvloop
 
+from cluster.tls.contexts import Tls, TlsConfig
 from etcdpy.server.etcd_files.snapshot import writing
 from etcdpy.server.http import stalls
 from etcdpy.server.http.exchange import Exchange
@@ -45,9 +45,7 @@ WATCH = {"create_request": {"key": "a"}}
 @pytest.fixture(scope="module")
 def contexts(tmp_path_factory):
     authority = Authority(tmp_path_factory.mktemp("pki"))
-    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    server.load_cert_chain(*authority.issue("member").files)
-    return server, authority.client()
+    return Tls(TlsConfig(*authority.issue("member").files)), authority.client()
 
 
 def on(*transports, always_tls=False, **options):

@@ -12,13 +12,13 @@ import socket
 import struct
 from collections.abc import Awaitable, Callable
 from typing import cast
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import Mock
 from weakref import WeakSet
 
 import pytest
 import uvloop
 
-from cluster.tls.contexts import HANDSHAKE_SECONDS, SHUTDOWN_SECONDS, Tls, TlsConfig
+from cluster.tls.contexts import HANDSHAKE_SECONDS, Tls, TlsConfig
 from etcdpy.base.golang.url import Url
 from etcdpy.base.pki.certificates import Period, self_signed
 from etcdpy.base.pki.files import PairFiles, write_pair
@@ -299,19 +299,6 @@ def test_a_port_for_https_does_not_answer_plain_text(certificate: Tls) -> None:
             assert not await is_served(client)
 
     uvloop.run(scenario())
-
-
-def test_tls_has_a_timeout_for_its_beginning_and_its_end(certificate: Tls, monkeypatch: pytest.MonkeyPatch) -> None:
-    start_tls = AsyncMock(side_effect=ConnectionResetError)
-    monkeypatch.setattr(uvloop.Loop, "start_tls", start_tls)
-
-    async def scenario(clients: Clients) -> None:
-        (await clients()).send(TLS_HANDSHAKE)
-        options = (await until(lambda: start_tls.call_args, "a handshake")).kwargs
-        assert options["ssl_handshake_timeout"] == HANDSHAKE_SECONDS
-        assert options["ssl_shutdown_timeout"] == SHUTDOWN_SECONDS
-
-    run(certificate, scenario)
 
 
 def test_clients_that_reset_their_connections_or_are_refused_cause_no_error(
