@@ -13,7 +13,7 @@ import sys
 from typing import Any, Final
 
 NEWEST_KNOWN_PYTHON: Final = (3, 15)
-_OPENSSL: Final = ctypes.PyDLL(getattr(_ssl, "__file__", None))  # type: ignore[arg-type]
+_OPENSSL: Final = ctypes.PyDLL(getattr(_ssl, "__file__", None))
 """Through the module, because the process may have loaded a second OpenSSL. A built-in module has no file."""
 
 
