@@ -38,7 +38,7 @@ QUEUED_BYTES = 128 << 20
 """HTTP/2's open calls, the data in their windows, and queued output, beyond `FREE_QUEUED_BYTES` for each connection."""
 FREE_QUEUED_BYTES: Final = 256 << 10
 UNSENT_BYTES: Final = 64 << 10
-"""A transport with more makes its writers wait. This is the event loop's default only without TLS."""
+"""A transport with more makes its writers wait. This is the event loop's default."""
 
 STALL_SECONDS = 10.0
 PROGRESS_BYTES: Final = 64 << 10

@@ -30,7 +30,7 @@ from weakref import WeakKeyDictionary
 
 from cluster.tls.certificate import common_name
 from etcdpy.base.moved import logger_name
-from etcdpy.server.process.memory import UNSENT_BYTES, Memory
+from etcdpy.server.process.memory import Memory
 from etcdpy.server.process.record import Record, Records
 
 log = logging.getLogger(logger_name(__name__))
@@ -146,8 +146,6 @@ class Share(Record):
         self.address = str(peer[0]) if isinstance(peer, tuple) else ""
         self.common_name = (common_name(certificate) or None) if isinstance(certificate, dict) and certificate else None
         self.has_tls = transport.get_extra_info("sslcontext") is not None
-        if self.has_tls:
-            transport.set_write_buffer_limits(UNSENT_BYTES)
         self.is_loopback = isinstance(own, tuple) and (own[0] == "::1" or own[0].startswith(("127.", "::ffff:127.")))
 
     def disconnect(self) -> None:
