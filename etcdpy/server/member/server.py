@@ -212,10 +212,11 @@ class Server:
         """Takes part in the cluster, and opens the ports. Raises OSError if an address is not available."""
         client_bytes = partial(_client_bytes, Share(), self.store.history)
         state = self._state_machine
-        garbage = GarbageCollection(time.monotonic, state.used_bytes, client_bytes, state.count_writes)
+        repacking = Repacking(state, Work(Share()).start)
+        garbage = GarbageCollection(time.monotonic, state.used_bytes, client_bytes, repacking.count_writes_and_copies)
         state.new_containers = garbage.excluding_large_store
         self.replica.at_each_tick(garbage.check)
-        self.replica.at_each_tick(Repacking(state, Work(Share()).start).tick)
+        self.replica.at_each_tick(repacking.tick)
         self.replica.at_each_tick(self._sources.event_loop.check)
         self.replica.at_each_tick(self._events.expiries.tick)
         self.replica.after_each_ready(self._events.check)

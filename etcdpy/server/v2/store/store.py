@@ -73,6 +73,7 @@ class Store:
         self.deadlines = TtlHeap(self._is_live)
         self.stats = StoreStats()
         self.stopped_ns: int | None = None  # the time at which all TTLs have stopped, in a restored backup
+        self.before_entry_changes: Callable[[Directory, str], None] | None = None  # for repack.py
         self._quirks = quirks
         self._listings: list[Listing] = []
         self._frozen: list[FrozenTree] = []
@@ -241,6 +242,11 @@ class Store:
         """The number of frozen trees that are open."""
         return len(self._frozen)
 
+    @property
+    def has_readers(self) -> bool:
+        """Whether a listing or a frozen tree is open. These know nodes by their identity."""
+        return bool(self._listings or self._frozen)
+
     def freeze(self) -> FrozenTree:
         """The present state. The caller must close it."""
         slots = list(self.history.slots())
@@ -353,6 +359,8 @@ class Store:
             listing.keep_entry(parent, name)
         for frozen in self._frozen:
             frozen.keep_children(parent)
+        if self.before_entry_changes is not None:
+            self.before_entry_changes(parent, name)
 
     def _keep_node(self, node: Node) -> None:
         """Call this before a node is changed."""

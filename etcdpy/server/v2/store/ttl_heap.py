@@ -11,7 +11,7 @@ push takes long.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from heapq import heapify, heappop, heappush
 from typing import Final, TypeAlias
 
@@ -54,6 +54,19 @@ class TtlHeap:
         self._old = []
         self._young = list(deadlines)
         heapify(self._young)
+        self._set_limit()
+
+    def repack(self, copy: Callable[[Deadline], Deadline]) -> Iterator[int]:
+        """Begins a new heap with copies of the live entries. Yields the bytes that each step has copied."""
+        while self._old:
+            self._sift()
+            yield 0
+        self._old, self._young = self._young, self._old
+        while self._old:
+            deadline = self._old.pop()
+            if self._is_live(deadline):
+                heappush(self._young, copy(deadline))
+            yield len(deadline[2])
         self._set_limit()
 
     def _sift(self) -> None:

@@ -18,6 +18,7 @@ renewed lease until that time comes, so a renewal doesn't touch it.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import merge
 from itertools import islice
@@ -40,6 +41,8 @@ LOADED: Final = 2
 
 _SECOND: Final = 1_000_000_000
 _FEW_KEYS: Final = 16
+_SPARSE_BYTES: Final = 300
+"""A set with so many bytes for each key has lost most of its keys."""
 
 
 class Lease:
@@ -75,6 +78,18 @@ class Lease:
         self.renewed_by = LOADED
         self.keys: set[bytes] = set()
         self._in_order: SortedList[bytes] | None = None  # only for many keys, after the first search
+
+    def repacked(self) -> Lease:
+        """An equal lease of new objects, which takes the place of this one. `+ 0` copies a number."""
+        new = Lease(self.id + 0, self.ttl + 0, self.deadline_ns + 0, self.is_prolonged)
+        if self.look_at_ns != self.deadline_ns:
+            new.look_at_ns = self.look_at_ns + 0
+        new.promised_ns, new.renewed_ns, new.renewed_by = self.promised_ns + 0, self.renewed_ns + 0, self.renewed_by
+        if len(self.keys) <= KEYS_AT_ONCE or sys.getsizeof(self.keys) > _SPARSE_BYTES * len(self.keys):
+            new.keys.update(self.keys)
+        else:
+            new.keys, new._in_order = self.keys, self._in_order
+        return new
 
     def attach(self, key: bytes) -> None:
         if self._in_order is not None and key not in self.keys:
@@ -129,6 +144,17 @@ class Leases:
 
     def unordered(self) -> list[Lease]:
         return list(self._leases.values())
+
+    def ids(self) -> list[int]:
+        return list(self._leases)
+
+    def repack(self, id: int) -> None:
+        """Replaces the lease by a copy, if it still exists."""
+        if id in self._leases:
+            lease = self._leases.pop(id).repacked()
+            self._leases[lease.id] = lease
+            self._queue.remove((lease.look_at_ns, id))
+            self._queue.add((lease.look_at_ns, lease.id))
 
     def get(self, id: int) -> Lease | None:
         return self._leases.get(id)

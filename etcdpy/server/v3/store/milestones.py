@@ -24,6 +24,11 @@ class Milestones:
     def add(self, record: Record) -> None:
         self._of_key.setdefault(record.key, []).append(record)
 
+    def replace_key(self, key: bytes) -> None:
+        """Drops the old object of an equal key."""
+        if key in self._of_key:
+            self._of_key[key] = self._of_key.pop(key)
+
     def as_of(self, newest: Record, revision: int) -> Record | None:
         """The version of a key at a revision. None if the key didn't exist."""
         if newest.mod_revision > revision and (milestones := self._of_key.get(newest.key)):

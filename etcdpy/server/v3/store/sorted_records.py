@@ -6,6 +6,7 @@ A dict finds the record of a key. The keys are also in sorted blocks, so a new k
 
 from __future__ import annotations
 
+import sys
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Iterator
 from typing import Final
@@ -14,6 +15,9 @@ from etcdpy.server.v3.commands import OPEN_END
 from etcdpy.server.v3.store.record import Record
 
 BLOCK_KEYS: Final = 1000
+
+_SPARSE_BYTES: Final = 300
+"""A dict with so many bytes for each key has lost most of its keys."""
 
 _FEW_KEYS: Final = 32
 """So few keys are inserted into a block, or removed from it, one by one. For more, the block is built again."""
@@ -54,6 +58,26 @@ class SortedRecords:
         if len(block) == 2 * size:
             self._blocks[number : number + 1] = [block[:size], block[size:]]
             self._bounds.insert(number, block[size - 1])
+
+    def replace_with_key(self, record: Record) -> None:
+        """Like `put` for an existing key, but it also drops the old object of the key. At the last key of a block, it
+        replaces the block's list and its bound, which may be a deleted key."""
+        key = record.key
+        del self._records[key]
+        self._records[key] = record
+        number, place = self._place(key)
+        block = self._blocks[number]
+        block[place] = key
+        if place == len(block) - 1 and number < len(self._bounds):
+            self._blocks[number], self._bounds[number] = block.copy(), key
+
+    def shrink(self) -> None:
+        """A dict keeps its size after deletions. This refills it in place, so it stays hidden from the garbage
+        collector. That is quicker than its last growth was."""
+        if sys.getsizeof(self._records) > _SPARSE_BYTES * len(self._records):
+            records = dict(self._records)
+            self._records.clear()
+            self._records.update(records)
 
     def remove(self, key: bytes) -> None:
         del self._records[key]
