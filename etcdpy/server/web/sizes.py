@@ -110,20 +110,22 @@ def of_v2(store: v2.Store, prefix: bytes, limit: int) -> Steps:
     """A row for each child of a directory, also for hidden ones."""
     prefix = prefix.removesuffix(b"/") + b"/"
     largest, visited = _Largest(prefix, limit), 0
-    for name, top in _children(node_at(store, prefix.decode("utf-8", "surrogateescape"))):
+    directory = prefix.decode("utf-8", "surrogateescape")
+    top_path = v2.PathSize(directory[:-1])
+    for name, top in _children(node_at(store, directory)):
         keys = size = 0
-        pending = [iter([(name, top)])]
+        pending = [(top_path, iter([(name, top)]))]
         while pending:
-            for part, node in pending[-1]:
-                size += v2.NODE_BYTES + len(part)
+            parent, children = pending[-1]
+            for part, node in children:
+                size += parent.child_bytes(part, node)
                 visited += 1
                 if visited % AT_ONCE == 0:
                     yield None
                 if isinstance(node, Directory):
-                    pending.append(_children(node))
+                    pending.append((parent.below(part), _children(node)))
                     break
                 keys += 1
-                size += len(node.value)
             else:
                 pending.pop()
         path = prefix + name.encode("utf-8", "surrogateescape")

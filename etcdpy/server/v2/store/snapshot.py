@@ -40,7 +40,7 @@ from etcdpy.server.v2.store.event import Event, NodeView
 from etcdpy.server.v2.store.event_history import Slot
 from etcdpy.server.v2.store.frozen import FrozenTree
 from etcdpy.server.v2.store.key_node import Directory, File, Node
-from etcdpy.server.v2.store.store import NODE_BYTES, Store
+from etcdpy.server.v2.store.store import NODE_BYTES, Store, deadline_bytes, text_bytes
 from etcdpy.server.v2.store.ttl_heap import Deadline
 
 FORMAT: Final = "etcdpy store"
@@ -136,6 +136,7 @@ class _Loaded:
         expect("nodes", values)
         nodes = self._take_nodes(values)
         self.deadlines.extend(rows_until("events", values))
+        self.bytes += sum(deadline_bytes(deadline[2]) for deadline in self.deadlines)
         self.slots.extend(map(_slot, rows_until("end", values)))
         found = (nodes, len(self.deadlines), len(self.slots))
         if next(values, None) != found:
@@ -145,7 +146,7 @@ class _Loaded:
 
     def _take_nodes(self, values: Iterator[Any]) -> int:
         directories = [self.root]
-        count = text_bytes = 0
+        count = size = 0
         for row in rows_until("deadlines", values):
             number, name, value, created_index, modified_index, expiration_ns = row
             if created_index == modified_index:
@@ -156,11 +157,11 @@ class _Loaded:
                 directories.append(node)
             else:
                 node = File(value, created_index, modified_index, expiration_ns)
-                text_bytes += len(value)
+                size += text_bytes(value)
             directories[number].children[name] = node
-            text_bytes += len(name)
+            size += text_bytes(name)
             count += 1
-        self.bytes = count * NODE_BYTES + text_bytes
+        self.bytes = count * NODE_BYTES + size
         return count
 
 

@@ -14,6 +14,7 @@ Paths are normalised (see `etcdpy.server.v2.commands`). Operations raise `EtcdEr
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterable
 from typing import Final
 
@@ -41,6 +42,9 @@ HISTORY_CAPACITY: Final = 1000
 
 # The memory for a node without its name and its value, as measured with half a million keys.
 NODE_BYTES: Final = 240
+
+# The memory for a TTL without the node's whole path, which the heap of deadlines keeps, too.
+DEADLINE_BYTES: Final = 180
 
 # Limits the delay of other requests when very many keys expire at the same time. (etcd has no such limit.) All members
 # must use the same number, because otherwise the log would give them different states.
@@ -347,7 +351,7 @@ class Store:
             if node is None:
                 self._keep_entry(parent, names[depth])
                 node = parent.children[names[depth]] = Directory(self.index + 1, self.index + 1, None)
-                self.bytes += NODE_BYTES + len(names[depth])
+                self.bytes += NODE_BYTES + text_bytes(names[depth])
             elif isinstance(node, File):
                 raise EtcdError(NOT_A_DIRECTORY, "/".join(names[: depth + 1]), self.index)
             parent = node
@@ -404,11 +408,14 @@ class Store:
                 expiration_ns = None
             else:
                 self.deadlines.push((expiration_ns, index, path))
+                self.bytes += deadline_bytes(path)
         node = Directory(index, index, expiration_ns) if dir else File(value, index, index, expiration_ns)
         replaced = parent.children.get(name)
-        self.bytes += (0 if dir else len(value)) + (
-            NODE_BYTES + len(name) if replaced is None else -len(_value_of(replaced))
+        self.bytes += (0 if dir else text_bytes(value)) + (
+            NODE_BYTES + text_bytes(name) if replaced is None else -text_bytes(_value_of(replaced))
         )
+        if replaced is not None and replaced.expiration_ns is not None:
+            self.bytes -= deadline_bytes(path)
         self._keep_entry(parent, name)
         parent.children[name] = node
         return node.view(path, now_ns)
@@ -421,9 +428,11 @@ class Store:
         self._keep_node(node)
         self.index += 1
         if isinstance(node, File):
-            self.bytes += len(value) - len(node.value)
+            self.bytes += text_bytes(value) - text_bytes(node.value)
             node.value = value
             node.modified_index = self.index
+        if (ttl_ns is None) != (node.expiration_ns is None):
+            self.bytes += -deadline_bytes(path) if ttl_ns is None else deadline_bytes(path)
         node.expiration_ns = _expiration(ttl_ns, now_ns)
         if node.expiration_ns is not None:
             self.deadlines.push((node.expiration_ns, node.created_index, path))
@@ -440,7 +449,7 @@ class Store:
         assert isinstance(parent, Directory)
         self._keep_entry(parent, name)
         del parent.children[name]
-        self.bytes -= _bytes_of(name, node)
+        self.bytes -= _bytes_of(parent_path, name, node)
         self.index += 1
         view = NodeView(path, None, prev_view.dir, self.index, node.created_index)
         return self._publish(Event(action, view, prev_view, self.index), removed=node)
@@ -467,17 +476,49 @@ def _expiration(ttl_ns: int | None, now_ns: int) -> int | None:
     return (now_ns + ttl_ns + 2**63) % 2**64 - 2**63
 
 
-def _bytes_of(name: str, node: Node) -> int:
+def text_bytes(text: str) -> int:
+    """The memory for its characters."""
+    return len(text) if text.isascii() else len(text) * _width(text)
+
+
+def deadline_bytes(path: str) -> int:
+    return DEADLINE_BYTES + text_bytes(path)
+
+
+def _width(text: str) -> int:
+    """Python gives each character of a text the 1, 2 or 4 bytes that its widest one needs."""
+    return 1 if text.isascii() else sys.getsizeof(text + "  ") - sys.getsizeof(text + " ")
+
+
+class PathSize:
+    """Stands for a directory's path when nodes are counted. Whole paths would take quadratic time in a deep tree."""
+
+    def __init__(self, path: str) -> None:
+        self._length, self._width = len(path), _width(path)
+
+    def below(self, name: str) -> PathSize:
+        size = PathSize(name)
+        size._length, size._width = self._length + 1 + len(name), max(self._width, size._width)
+        return size
+
+    def child_bytes(self, name: str, node: Node) -> int:
+        """The memory for a child of this directory, without the nodes below it."""
+        size = NODE_BYTES + text_bytes(name) + (text_bytes(node.value) if isinstance(node, File) else 0)
+        if node.expiration_ns is None:
+            return size
+        return size + DEADLINE_BYTES + (self._length + 1 + len(name)) * max(self._width, _width(name))
+
+
+def _bytes_of(parent_path: str, name: str, node: Node) -> int:
     """The memory for a node and everything below it."""
     total = 0
-    pending: list[tuple[str, Node]] = [(name, node)]
+    pending = [(PathSize(parent_path), {name: node})]
     while pending:
-        name, node = pending.pop()
-        total += NODE_BYTES + len(name)
-        if isinstance(node, File):
-            total += len(node.value)
-        else:
-            pending.extend(node.children.items())
+        path, children = pending.pop()
+        for name, node in children.items():
+            total += path.child_bytes(name, node)
+            if isinstance(node, Directory):
+                pending.append((path.below(name), node.children))
     return total
 
 

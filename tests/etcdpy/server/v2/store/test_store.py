@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import tracemalloc
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 from etcdpy.server.v2.errors import EtcdError
+from etcdpy.server.v2.store import snapshot
 from etcdpy.server.v2.store.event import NodeView
 from etcdpy.server.v2.store.store import EXPIRED_AT_ONCE, Store
 
@@ -331,3 +333,24 @@ def test_a_key_that_is_created_again_with_the_same_deadline_expires_in_its_new_o
 
 def test_an_unsorted_listing_has_the_order_of_creation(store: Store) -> None:
     assert [node.key for node in store.get("/", False, False, NOW).node.nodes or ()] == ["/file", "/dir", "/empty"]
+
+
+@pytest.mark.parametrize(
+    ("prefix", "value", "ttl_ns"),
+    [("/", "😀" + "v" * 2000, None), ("/" + "я" * 2000, "", None), ("/😀/" + "d" * 2000 + "/", "", SECOND)],
+    ids=["wide-value", "wide-name", "long-path-with-ttl"],
+)
+def test_the_size_covers_the_memory(prefix: str, value: str, ttl_ns: int | None) -> None:
+    store, loaded = Store(history_capacity=1), Store()
+    tracemalloc.start()
+    for number in range(100):
+        store.set(f"/top{prefix}{number}", f"{value}{number}", False, ttl_ns, False, NOW)
+    used, _ = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    assert 0.8 * store.bytes < used < 1.2 * store.bytes
+    snapshot.load(loaded, snapshot.dump(store))
+    assert loaded.bytes == store.bytes
+    store.update(f"/top{prefix}0", "\udcff", None, False, NOW)
+    store.set(f"/top{prefix}1", "ü", False, SECOND, False, NOW)
+    store.delete("/top", True, True, NOW)
+    assert store.bytes == 0

@@ -9,7 +9,7 @@ from typing import Any
 from etcdpy.server.v2.errors import EtcdError
 from etcdpy.server.v2.store import snapshot
 from etcdpy.server.v2.store.event import Event
-from etcdpy.server.v2.store.store import NODE_BYTES, Store
+from etcdpy.server.v2.store.store import DEADLINE_BYTES, NODE_BYTES, Store, text_bytes
 from etcdpy.server.v2.store.watcher import Watcher
 from tests.support.random_steps import lists, rule, run_random_steps
 from tests.support.store_model import SECOND, Model, Refused, Wait, plain
@@ -178,8 +178,9 @@ class StoreMachine:
         assert self.store.index == self.store.history.last_index == self.model.index
         assert self.store.hub.count == sum(watcher.active for watcher, _, _ in self.watches)
         places = [(path.rpartition("/")[2], place.value or "") for path, place in self.model.places.items()][1:]
-        assert self.store.bytes == sum(NODE_BYTES + len(name) + len(value) for name, value in places)
         due = self.model.due()
+        ttl_bytes = sum(DEADLINE_BYTES + text_bytes(path) for _, _, path in due)
+        assert self.store.bytes == ttl_bytes + sum(NODE_BYTES + sum(map(text_bytes, texts)) for texts in places)
         assert self.store.next_deadline_ns() == (due[0][0] if due else None)
         assert self.store.deadlines.live() == due
 
