@@ -1,12 +1,15 @@
 """The manual's memory limit holds when values of another size take the place of deleted ones."""
 
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from etcdpy.client.v3 import Put
 from etcdpy.server.quota import BASE_MEMORY_BYTES, MEMORY_PERCENT
+from tests.support.changing_sizes import HISTORIES
 from tests.support.cluster import Cluster
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
@@ -30,3 +33,9 @@ def test_the_limit_holds_although_survivors_pin_the_memory_of_each_earlier_size(
             peak = int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{member.pid}/status").read_text())[1]) << 10
             print(f"after values of {size} bytes: {peak:,}", re.findall("full garbage collection.*", member.log_text))
         assert peak < BASE_MEMORY_BYTES + QUOTA * MEMORY_PERCENT // 100
+
+
+@pytest.mark.parametrize("history", HISTORIES)
+def test_the_limit_holds_for_each_kind_of_entry(history):
+    command = [sys.executable, "-m", "tests.support.changing_sizes", "20000000", history]
+    assert 100 * float(subprocess.check_output(command, cwd=Path(__file__).parents[2])) < MEMORY_PERCENT

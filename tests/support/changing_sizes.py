@@ -3,8 +3,10 @@ its own, and prints by how many quotas that has grown: `python -m tests.support.
 
 import gc
 import random
+import re
 import sys
 from collections import deque
+from pathlib import Path
 
 from etcdpy.server.member import repacking
 from etcdpy.server.member.state_machine import StateMachine
@@ -16,6 +18,7 @@ LENGTHS = (200, 250, 300, 350, 400, 450, 1000, 30_000)
 HISTORIES = {  # the kind of entry, and the lengths of its name and of its value
     **{f"{kind}-names": [(kind, length, 0) for length in LENGTHS] for kind in ("v3", "lease", "v2", "ttl")},
     "kinds": [("v3", 10, 55), ("lease", 10, 0), ("directory", 10, 0), ("ttl", 10, 0), ("v3", 10, 30_000)],
+    "both-heaps": [("directory", 10, 0), ("v2", 700, 0), ("v2", 300, 0), ("v2", 20_000, 0), ("v2", 400, 0)],
     "values": [("v3", 10, length) for length in (600, 1300, 2700, 5500, 12_000, 50_000, 400, 10)],
 }
 NOW_NS = 1_800_000_000 * 10**9
@@ -46,18 +49,18 @@ def growth(quota, history, surviving=0.04):
         done(None)
 
     def tick():
-        nonlocal peak, size
+        nonlocal size
         if abs(state.used_bytes() - size) > quota / 50:
             if store.revision > store.keys.compacted:
                 store.compact(store.revision)
                 store.trim(sys.maxsize)
             job.tick()
-            peak, size = max(peak, resident_bytes()), state.used_bytes()
+            size = state.used_bytes()
 
     gc.disable()
     state, chance, end, size = StateMachine(Store(history_capacity=1)), random.Random(1), 1, 0
     store, job = state.v3.store, repacking.Repacking(state, run)
-    base = peak = resident_bytes()
+    base = resident_bytes()
     repacking.BASE_MEMORY_BYTES, repacking.MIN_CHANGE_BYTES = base, quota // 10
     for kind, name_length, value_length in history:
         first = end
@@ -69,6 +72,7 @@ def growth(quota, history, surviving=0.04):
             if chance.random() > surviving:
                 delete(state, kind, number, f"/{number}".ljust(name_length))
                 tick()
+    peak = int(re.search(r"VmHWM:\s*(\d+)", Path("/proc/self/status").read_text())[1]) << 10
     return (peak - base) / quota
 
 

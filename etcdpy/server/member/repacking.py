@@ -26,6 +26,8 @@ from etcdpy.server.v3.trimming import StartSteps
 MIN_CHANGE_BYTES: Final = 16 << 20
 WRITE_BYTES: Final = 500
 """The least that a write counts as a change."""
+NEAR_LIMIT_FACTOR: Final = 2
+"""Times the largest size that the stores have had."""
 STEP_BYTES: Final = 512 << 10
 VISIT_BYTES: Final = 2500
 """A visit takes as long as copying so many bytes."""
@@ -39,6 +41,7 @@ class Repacking:
         self._start_steps = start_steps
         self._size, self._writes, self._peak = state.used_bytes(), state.count_writes(), resident_bytes()
         self._largest_size = self._changed_bytes = self._copies = 0
+        self._size_at_last_run = self._resident_at_last_run = 0
         self._is_running = False
 
     def count_writes_and_copies(self) -> int:
@@ -54,9 +57,19 @@ class Repacking:
         self._largest_size = max(self._largest_size, size)
         if self._is_running or self._changed_bytes < max(size // 2, MIN_CHANGE_BYTES):
             return
-        if resident > BASE_MEMORY_BYTES + BYTES_PER_DATA_BYTE * size:
+        if resident > BASE_MEMORY_BYTES + BYTES_PER_DATA_BYTE * size and self._may_help(size, resident):
+            self._size_at_last_run, self._resident_at_last_run = size, resident
             self._changed_bytes, self._is_running = 0, True
             self._start_steps(self._steps(), self._ended)
+
+    def _may_help(self, size: int, resident: int) -> bool:
+        """A process keeps the memory that a run has freed. If that is enough for steady writes, another run would only
+        slow requests."""
+        return (
+            resident > self._resident_at_last_run + MIN_CHANGE_BYTES
+            or resident > BASE_MEMORY_BYTES + NEAR_LIMIT_FACTOR * self._largest_size
+            or abs(size - self._size_at_last_run) > size // 4
+        )
 
     def _ended(self, failure: Exception | None) -> None:
         self._is_running = False
@@ -65,7 +78,7 @@ class Repacking:
 
     def _steps(self) -> Iterator[None]:
         state, work = self._state, 0
-        tree = TreeRepack(state.v2.store, self._largest_size // 2, state.new_containers)
+        tree = TreeRepack(state.v2.store, self._largest_size // 4, state.new_containers)
         for copied in chain(repack(state.v3.store, state.new_containers), tree.steps()):
             self._copies += 1
             work += VISIT_BYTES + copied

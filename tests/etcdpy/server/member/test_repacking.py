@@ -64,11 +64,26 @@ def test_a_store_that_is_replaced_at_a_constant_size_is_repacked_too(monkeypatch
     assert started
 
 
+def test_a_process_well_below_its_limit_repacks_again_only_when_it_grows(monkeypatch):
+    def overwrite_all():
+        state.apply([Set(f"/{number}", "", False, None, False) for number in range(100)], Position(1, 1, 1))
+        job.tick()
+        return len(runs)
+
+    state, runs, resident = StateMachine(Store()), [], repacking.BASE_MEMORY_BYTES + 40_000
+    monkeypatch.setattr(repacking, "resident_bytes", lambda: resident)
+    monkeypatch.setattr(repacking, "MIN_CHANGE_BYTES", 1000)
+    job = repacking.Repacking(state, lambda steps, done: runs.append(done(None)))
+    assert (overwrite_all(), overwrite_all()) == (1, 1)
+    resident += 2000
+    assert (overwrite_all(), overwrite_all()) == (2, 2)
+
+
 def repack(state):
     list(repacking.Repacking(state, None)._steps())
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="other systems tell only the peak of the memory")
+@pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")
 @pytest.mark.parametrize("history", ["v3-names", "v2-names"])
 def test_the_limit_holds_for_names_of_changing_length(history):
     command = [sys.executable, "-m", "tests.support.changing_sizes", "6000000", history]
@@ -133,7 +148,8 @@ def test_writes_compactions_listings_and_snapshots_between_its_steps_notice_noth
                 next(steps)
 
     monkeypatch.setattr(repacking, "STEP_BYTES", 1)
-    chance, state, twin, steps = random.Random(seed), StateMachine(Store()), StateMachine(Store()), endless(state)
+    chance, state, twin = random.Random(seed), StateMachine(Store()), StateMachine(Store())
+    steps = endless(state)
     keys = state.v3.store.keys
     keys.living, keys.deleted = SortedRecords(block_keys=2), SortedRecords(block_keys=2)
     for _ in range(10):
