@@ -13,12 +13,12 @@ from etcdpy.cli.etcdctl import program
 from etcdpy.cli.flags import option_of, parameter_of
 
 INTRODUCTION = """\
-This page lists each command with its flags. [The guide](../etcdpyctl.md) has examples, and explains the output and the
-[exit codes](../etcdpyctl.md#exit-codes). `etcdpyctl COMMAND --help` describes one command."""
+This page lists each command with its flags. [The guide](../use/etcdpyctl.md) has examples, and explains the output.
+See also the [exit codes](use/commands.md#exit-codes). `etcdpyctl COMMAND --help` describes one command."""
 GLOBAL = f"""\
 These flags may stand before or after the command. Variables can set the connection, too: `ETCDCTL_ENDPOINTS`,
 `ETCDCTL_CACERT` and so on. The default of `--endpoints` is `{program.DEFAULT_ENDPOINTS}`, except
-[in the directory of `make run`](../etcdpyctl.md#connecting)."""
+[in the directory of `make run`](../use/etcdpyctl.md#connecting)."""
 
 
 def page() -> str:

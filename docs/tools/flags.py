@@ -11,10 +11,10 @@ from etcdpy.server.config.flags import PREFIX, Flag
 
 INTRODUCTION = """\
 These are the flags of `etcdpy`, which runs one member. A flag on the command line has priority over its environment
-variable. A [configuration file](../operations.md#configuration) replaces both. A boolean flag needs no value, and takes
+variable. A [configuration file](run/member.md#configuration) replaces both. A boolean flag needs no value, and takes
 one only after `=`, as in `--enable-v2=false`.
 
-`etcdpy` also accepts etcd's other flags, and its older names for these. [Moving from etcd](../migration.md) says which
+`etcdpy` also accepts etcd's other flags, and its older names for these. [Their table](run/etcd.md#flags) says which
 of them have an effect."""
 
 

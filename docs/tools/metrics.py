@@ -28,7 +28,7 @@ from etcdpy.testing.ports import reserved_ports
 SOURCE = Path(__file__).parents[2] / "etcdpy"
 INTRODUCTION = """\
 A member serves its metrics at `/metrics`, on its client URLs and on `--listen-metrics-urls`. The other programs serve
-theirs with `--metrics-listen`. [Monitoring](../operations.md#monitoring) shows how to scrape them, and what to do about
+theirs with `--metrics-listen`. [Monitoring](../run/monitoring.md) shows how to scrape them, and what to do about
 each alert. A name that begins with `etcd_` or `grpc_` has the same meaning as in etcd, and
 [the last section](#metrics-of-etcd-that-are-missing) lists those that only etcd has."""
 OF_MEMBER = {

@@ -42,7 +42,7 @@ PACKAGES = {
     "client-v3.md": Package(
         "etcdpy.client.v3",
         "The client for v3",
-        f"[The guide](../client.md#the-client-for-v3) has examples. {ASYNC}",
+        f"[The guide](../use/client.md#keys) has examples. {ASYNC}",
         {
             "etcdpy.client.v3.blocking.recipes": "Cache HeldLease HeldLock Leases Watch",
             "etcdpy.client.v3.aio.recipes": "AsyncCache AsyncHeldLease AsyncHeldLock AsyncLeases AsyncWatch",
@@ -51,7 +51,7 @@ PACKAGES = {
     "client-v2.md": Package(
         "etcdpy.client",
         "The client for v2",
-        f"[The guide](../client.md#the-client-for-v2) has examples. {ASYNC}",
+        f"[The guide](../use/client-v2.md) has examples. {ASYNC}",
         {
             "etcdpy.client.blocking.recipes": "Held HeldLock Counter Queue",
             "etcdpy.client.blocking.watch": "Watch",
@@ -61,15 +61,15 @@ PACKAGES = {
             "etcdpy.client.aio.auth": "AsyncUsers AsyncRoles AsyncAuth",
         },
     ),
-    "registry.md": Package("etcdpy.registry", "The registry", "[The guide](../registry-programs.md) has examples."),
+    "registry.md": Package("etcdpy.registry", "The registry", "[The guide](../services/programs.md) has examples."),
     "testing.md": Package(
         "etcdpy.testing",
         "Clusters for tests",
-        "[The guide](../client.md#in-your-tests) has examples.",
+        "[The guide](../use/testing.md) has examples.",
         {"etcdpy.testing.network": "Network", "etcdpy.testing.toxiproxy": "Proxy Toxic"},
         fixtures="etcdpy.testing.plugin",
     ),
-    "cluster.md": Package("cluster", "An embedded member", "[The guide](../raft.md) has examples."),
+    "cluster.md": Package("cluster", "An embedded member", "[The guide](../use/raft.md) has examples."),
     "raft.md": Package("raft", "The Raft algorithm", "[Its README](../../raft/README.md) explains the main loop."),
 }
 

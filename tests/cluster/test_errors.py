@@ -20,7 +20,7 @@ def test_all_errors_are_exported(module):
 
 
 def test_the_errors_of_the_guide_are_exported():
-    chapter = (ROOT / "docs/raft.md").read_text().partition("\n## Errors\n")[2].partition("\n## ")[0]
+    chapter = (ROOT / "docs/reference/use/raft.md").read_text().partition("\n## Errors\n")[2].partition("\n## ")[0]
     assert set(re.findall(r"`([A-Z]\w+)`", chapter)) - set(dir(cluster)) == {"OSError"}
     assert all(getattr(cluster, name) for name in dir(cluster) if name[0].isupper() and name != "TYPE_CHECKING")
 

@@ -44,9 +44,9 @@ def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="session")
 def host(source: Path) -> Iterator[Daemon]:
     """A Docker host without access to the internet, with both images. Docker's old builder makes one, BuildKit the
-    other, with the commands of docs/registry-operations.md."""
+    other, with the commands of docs/reference/run/platforms.md."""
     commands = (
-        Page("docs/registry-operations.md", "The images")
+        Page("docs/reference/run/platforms.md", "The images")
         .example("pip download")
         .replace("build", "build --network=none --build-arg ETCDPY_COMPILE=0", 1)
     )

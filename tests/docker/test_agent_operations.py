@@ -1,4 +1,4 @@
-"""The agent's steps in docs/operations.md, executed as written: with Docker, and with systemd."""
+"""The agent's steps in docs/run/, executed as written: with Docker, and with systemd."""
 
 import json
 import re
@@ -7,9 +7,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.docker.test_operations import CHAPTERS, NAMES, PAGE
+from tests.docker.test_operations import NAMES, all_examples_of
 from tests.docker.test_operations import machines as machines
-from tests.docker.test_several_hosts import CHAPTER, OWN_RESOLVER, run
+from tests.docker.test_several_hosts import CHAPTER, GUIDE, OWN_RESOLVER, run
 from tests.docker.test_systemd import GROUPS
 from tests.support.cluster import eventually
 from tests.support.docker import Daemon, why_impossible
@@ -23,7 +23,8 @@ pytestmark = [
 
 
 def step(chapter, part):
-    return Page(PAGE, CHAPTERS[chapter - 1]).example(part)
+    (found,) = (one for one in all_examples_of(chapter) if part in one)
+    return found
 
 
 def recover_from_everything(execute, wipe, steps):
@@ -76,10 +77,10 @@ def test_with_docker(host, network, tmp_path):
         script = re.sub("(?m)^etcdpyctl", "docker exec agent etcdpyctl", script)
         return run(hosts[name], tmp_path, script.replace("/var/backups", str(tmp_path)))
 
-    readme = Page("README.md", CHAPTER)
+    guide = Page(GUIDE, CHAPTER)
     steps = {
-        "init": readme.example("--init"),
-        "join": readme.example("--join"),
+        "init": guide.example("--init"),
+        "join": guide.example("--join 10.0.0.1"),
         "backup": step(2, "docker cp"),
         "upgrade": step(3, "docker rm"),
         "set aside": step(6, "docker stop"),

@@ -21,7 +21,7 @@ from tests.support.hosts import Network
 NODES = "/docker/nodes"
 TTL = 3
 CHAPTER = "Docker's own cluster store"
-FOR_HTTP, FOR_HTTPS = examples("docs/registry-operations.md", "json", chapter=CHAPTER)
+FOR_HTTP, FOR_HTTPS = examples("docs/reference/services/overlay.md", "json", chapter=CHAPTER)
 
 
 def why_unavailable() -> str | None:
@@ -72,7 +72,7 @@ def hosts(network: Network, cluster: Cluster) -> Iterator[tuple[Daemon, Daemon]]
         configured(network, "alpha", FOR_HTTP, cluster) as alpha,
         configured(network, "beta", FOR_HTTP, cluster) as beta,
     ):
-        on_first_host, on_second_host = examples("docs/registry-operations.md", "sh", chapter=CHAPTER)
+        on_first_host, on_second_host = examples("docs/reference/services/overlay.md", "sh", chapter=CHAPTER)
         alpha.host.execute("sh", "-ec", on_first_host)
         serve(beta, "resident")
         assert beta.host.execute("sh", "-ec", on_second_host) == "hello"

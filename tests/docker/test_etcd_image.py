@@ -52,7 +52,7 @@ services:
 def images(host, source):
     programs = [Path(program(name, "3.7.5")) for name in ("etcd", "etcdctl", "etcdutl")]
     build(host, programs[0].parent, f"echo '{ETCD_DOCKERFILE}' | docker build --tag etcd --file - .", buildkit=False)
-    command = Page("docs/install.md", "In place of etcd's image").example("Dockerfile.etcd").splitlines()[-1]
+    command = Page("docs/run/install.md", "In place of etcd's image").example("Dockerfile.etcd").splitlines()[-1]
     local = "build --network=none --build-arg BASE=my-python"
     build(host, source, command.replace("build", local, 1).replace("YOUR_ETCD_IMAGE", "etcd"), buildkit=False)
 

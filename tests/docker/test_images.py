@@ -49,9 +49,9 @@ def test_a_member_needs_no_settings_and_keeps_its_data(host: Daemon) -> None:
 
 
 def test_other_machines_reach_a_member_over_https(host: Daemon, tmp_path: Path) -> None:
-    """With the commands of docs/registry-operations.md."""
+    """With the commands of docs/reference/run/platforms.md."""
     (tmp_path / ".venv").symlink_to(sys.prefix)
-    page = Page("docs/registry-operations.md", "The images")
+    page = Page("docs/reference/run/platforms.md", "The images")
     page.text = page.text.replace("10.0.0.1", host.address)
 
     def run(script: str) -> str:

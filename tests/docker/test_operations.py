@@ -1,4 +1,4 @@
-"""The guide in docs/operations.md, executed as written on three simulated machines with systemd."""
+"""The guides in docs/run/, executed as written on three simulated machines with systemd."""
 
 from __future__ import annotations
 
@@ -17,16 +17,15 @@ from tests.support.cluster import eventually
 from tests.support.docker import Daemon, why_impossible
 from tests.support.documentation import examples
 from tests.support.hosts import Network
-from tests.support.page import Page
 
-PAGE: Final = "docs/operations.md"
+PAGES: Final = ("docs/run/agent.md", "docs/run/backups.md", "docs/run/recovery.md", "docs/run/by-hand.md")
 CHAPTERS: Final = (
-    "1. A new cluster",
-    "2. Daily backups",
-    "3. A rolling upgrade",
-    "4. A lost member",
-    "5. A lost majority",
-    "6. A cluster from a backup",
+    "A new cluster",
+    "Daily backups",
+    "A rolling upgrade",
+    "A lost member",
+    "A lost majority",
+    "A cluster from a backup",
 )
 NAMES: Final = ("infra1", "infra2", "infra3")
 PIP: Final = "[global]\nno-index = true\nfind-links = /wheels\n"
@@ -43,7 +42,12 @@ def example_of(chapter: int, part: str) -> str:
 
 
 def examples_of(chapter: int) -> list[str]:
-    return [one for one in examples(PAGE, "sh", chapter=CHAPTERS[chapter - 1]) if chapter == 1 or "agent" not in one]
+    return [one for one in all_examples_of(chapter) if chapter == 1 or "agent" not in one]
+
+
+def all_examples_of(chapter: int) -> list[str]:
+    """A task has the same heading in the agent's guides and in the one by hand."""
+    return [one for page in PAGES for one in examples(page, "sh", chapter=CHAPTERS[chapter - 1])]
 
 
 class Machines:
@@ -154,9 +158,9 @@ def test_from_three_empty_machines_to_a_recovered_cluster(machines: Machines, tm
     starting = [
         subprocess.Popen(["docker", "--host", machines.host.url, "exec", name, "sh", "-ec", example])
         for name in NAMES
-        for example in [Page(PAGE, CHAPTERS[0]).example("--now etcdpy-member")]
+        for example in [example_of(1, "--now etcdpy-member")]
     ]
-    machines.executed.add(Page(PAGE, CHAPTERS[0]).example("--now etcdpy-member"))
+    machines.executed.add(example_of(1, "--now etcdpy-member"))
     assert [process.wait() for process in starting] == [0, 0, 0]
     assert machines.follow("infra2", 1, "cluster-health").endswith("hello")
 
@@ -191,7 +195,7 @@ def test_from_three_empty_machines_to_a_recovered_cluster(machines: Machines, tm
     machines.lose("infra1", "infra2")
     machines.follow("infra3", 5, "FORCE_NEW_CLUSTER")
     machines.wait_until_healthy(1)
-    add = Page(PAGE, CHAPTERS[4]).example("member add")
+    add = example_of(5, "member add")
     for number, name in enumerate(("infra1", "infra2"), start=2):
         machines.install(name)
         for_this_one = add.replace("infra1", name).replace("10.0.0.1", f"10.0.0.{name[-1]}")

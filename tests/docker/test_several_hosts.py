@@ -1,4 +1,4 @@
-""" "On several hosts" in the README and in docs/registry.md, with their own commands, on simulated hosts."""
+"""The guides for several Docker hosts in docs/services/, with their own commands, on simulated hosts."""
 
 from __future__ import annotations
 
@@ -27,6 +27,7 @@ from tests.support.page import Page
 from tests.support.programs import program
 
 ROOT = Path(__file__).parents[2]
+GUIDE = "docs/services/containers.md"
 CHAPTER = "On several hosts"
 
 pytestmark = [
@@ -86,14 +87,14 @@ def resolver(network: Network) -> Iterator[NameServer]:
 
 @pytest.fixture(scope="module")
 def all_hosts(network: Network, resolver: NameServer) -> Iterator[list[Daemon]]:
-    """Four hosts with the README's `daemon.json`. The tests share them, because loading the image takes long."""
+    """Four hosts with the guide's `daemon.json`. The tests share them, because loading the image takes long."""
     with ExitStack() as running:
         names = ("alpha", "beta", "gamma", "delta")
         hosts = [Daemon(network, name, "--storage-driver=overlay2", "--live-restore") for name in names]
         for host in hosts:
             host.host.execute("sh", "-ec", OWN_RESOLVER, resolver.address)
             settings = host.directory / "daemon.json"
-            text = Page("README.md", CHAPTER).example("dns-search").replace("10.0.0.53", resolver.address)
+            text = Page(GUIDE, CHAPTER).example("dns-search").replace("10.0.0.53", resolver.address)
             settings.write_text(text)
             host.flags.append(f"--config-file={settings}")
             running.enter_context(host)
@@ -111,9 +112,9 @@ def hosts(all_hosts: list[Daemon]) -> Iterator[list[Daemon]]:
             host.docker("rm", "--force", *containers)
 
 
-def page_for(hosts: list[Daemon], file: str = "docs/registry.md") -> Page:
+def page_for(hosts: list[Daemon], file: str, chapter: str) -> Page:
     """The chapter with the addresses of the simulated hosts."""
-    page = Page(file, CHAPTER)
+    page = Page(file, chapter)
     subnet = hosts[0].address.rpartition(".")[0]
     page.text = page.text.replace("10.0.0.$number", f"{subnet}.$((number + 1))")
     for number, host in enumerate(hosts, 1):
@@ -144,7 +145,8 @@ def finds_other_names(host: Daemon) -> None:
 def test_with_the_compose_file_a_container_reaches_another_host(
     host: Daemon, hosts: list[Daemon], tmp_path: Path
 ) -> None:
-    page = page_for(hosts)
+    page = page_for(hosts, "docs/services/by-hand.md", "With Docker Compose")
+    page.text += Page(GUIDE, "Health checks and a load balancer").text
     use_installed_compose(page)
     page.text = page.text.replace("docker run --rm", f"docker run --rm --dns={hosts[1].address}")  # its own step 3
     (tmp_path / ".venv").symlink_to(sys.prefix)
@@ -196,34 +198,28 @@ def has_status(host: Daemon, expected: dict[str, tuple[str, bool]]) -> None:
     eventually(lambda: found() == expected, f"status {expected}", seconds=120)
 
 
-def test_the_readme_and_the_manual_start_the_agents_in_the_same_way() -> None:
-    readme, manual = Page("README.md", CHAPTER), Page("docs/registry.md", CHAPTER)
-    for part in ("etcdpy.tar", "dns-search", "--init", "--join 10.0.0.1", "agent status"):
-        assert readme.example(part) in manual.text
-
-
 def test_with_one_agent_on_each_host_names_work_and_outlive_the_first_host(
     host: Daemon, hosts: list[Daemon], all_hosts: list[Daemon], tmp_path: Path
 ) -> None:
     """It switches a host off, so it must be the last test in this file."""
-    readme, manual = page_for(hosts, "README.md"), page_for(hosts)
+    guide = page_for(hosts, GUIDE, CHAPTER)
     alpha, beta, gamma, delta = all_hosts
-    _, save = readme.example("docker build").splitlines()  # the fixture has built it, without a network
+    _, save = guide.example("docker build").splitlines()  # the fixture has built it, without a network
     run(host, tmp_path, save)
     with ThreadPoolExecutor() as threads:
         list(threads.map(lambda each: run(each, tmp_path, "docker load <etcdpy.tar"), hosts))
 
-    begin, _, ask = readme.example("--init").strip().rpartition("\n")
+    begin, _, ask = guide.example("--init").strip().rpartition("\n")
     run(alpha, tmp_path, begin)
     token = eventually(lambda: run(alpha, tmp_path, f"{ask} || true"), "token", seconds=60)
     for each in (beta, gamma):
-        run(each, tmp_path, readme.example("--join").replace("PASTE_IT", token))
+        run(each, tmp_path, guide.example("--env ETCDPY_TOKEN").replace("PASTE_IT", token))
     members = {each.host.name: ("member", True) for each in hosts}
     has_status(gamma, members)
-    prints(alpha, readme.example("agent status"), "1 of 3 voters may fail")
+    prints(alpha, guide.example("agent status"), "1 of 3 voters may fail")
 
     # Names, over TCP and UDP
-    serve, fetch = readme.example("http://web").splitlines()
+    serve, fetch = guide.example("http://web").splitlines()
     run(gamma, tmp_path, serve)
     eventually(lambda: addresses(beta, "web") == [gamma.address], "name of `web`", seconds=60)
     prints(beta, fetch, "hello")
@@ -242,8 +238,8 @@ def test_with_one_agent_on_each_host_names_work_and_outlive_the_first_host(
     assert [addresses(each, "web") for each in (beta, gamma)] == [[gamma.address]] * 2
     members["alpha"] = ("member", False)
     has_status(beta, members)
-    join = manual.example("PASTE_IT etcdpyctl agent run --join " + beta.address)
-    join = join.replace("PASTE_IT", run(beta, tmp_path, manual.example("--ttl")))
+    join = guide.example("PASTE_IT etcdpyctl agent run --join " + beta.address)
+    join = join.replace("PASTE_IT", run(beta, tmp_path, guide.example("--ttl")))
     delta.host.execute("mount", "-t", "tmpfs", "tmpfs", "/var/lib")
     path = f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}"
     delta.host.start("env", "--unset=DOCKER_HOST", path, "sh", "-ec", join, log=tmp_path / "delta.log")

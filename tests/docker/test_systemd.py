@@ -79,8 +79,8 @@ def execute(host: Daemon, script: str) -> str:
 @pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))
 @pytest.mark.skipif(not GROUPS.is_dir(), reason=f"no {GROUPS}")
 def test_systemd_runs_the_services(machine: Daemon) -> None:
-    """With the commands of docs/registry-operations.md, except for those that use the network."""
-    page = (ROOT / "docs" / "registry-operations.md").read_text()
+    """With the commands of docs/services/by-hand.md, except for those that use the network."""
+    page = (ROOT / "docs/services/by-hand.md").read_text()
     install, start = re.findall(r"```sh\n([^`]*(?:useradd|systemctl)[^`]*)```", page)
     execute(machine, f"touch /etc/passwd /etc/group; groupadd --gid=$(stat --format=%g {SOCKET}) docker")
     execute(machine, install[install.index("useradd") :])

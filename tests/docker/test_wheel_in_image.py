@@ -37,7 +37,7 @@ def test_a_base_with_a_compiler_gives_a_compiled_member(host: Daemon, source: Pa
 
 
 def without_network() -> str:
-    command = Page("docs/registry-operations.md", "The images").example("pip download").splitlines()[-1]
+    command = Page("docs/reference/run/platforms.md", "The images").example("pip download").splitlines()[-1]
     return command.replace("--tag etcdpy", "--network=none --tag built")
 
 
@@ -48,7 +48,7 @@ def test_a_base_without_a_compiler_gives_a_compiled_member(host: Daemon, source:
         if not is_fresh():
             pytest.skip("no compiled modules of these sources (make compiled)")
     pack(CHECKOUT, source / "dist")
-    command = Page("docs/registry-operations.md", "The images").example("WHEEL=")
+    command = Page("docs/reference/run/platforms.md", "The images").example("WHEEL=")
     offline = "--build-arg PIP_NO_INDEX=1 --build-arg PIP_FIND_LINKS=wheels --network=none --tag compiled"
     build(host, source, command.replace("--tag etcdpy", offline), buildkit=False)
     start(host, "compiled", "compiled")

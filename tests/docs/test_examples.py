@@ -36,6 +36,7 @@ _PRINTED = re.compile(r"^\s*print\(.*\)\s+# (?P<text>.+)$", re.MULTILINE)
 def examples(page: str, language: str, *, chapter: str = "", toxiproxy: bool = False) -> str:
     """Those of one chapter or of the whole page. Those that need toxiproxy, or the others."""
     blocks = documentation.examples(page, language, chapter=chapter)
+    assert blocks, f"{page} has no such examples"
     return "\n".join(block for block in blocks if ("toxiproxy" in block) is toxiproxy)
 
 
@@ -86,27 +87,32 @@ def run_python(code: str) -> dict[str, Any]:
     return names
 
 
-def test_the_client(cluster: Cluster) -> None:
-    run_python(on_free_ports(examples("docs/client.md", "python"), cluster))["etcd"].close()
+@pytest.mark.parametrize("page", ["docs/use/client.md", "docs/use/client-v2.md"])
+def test_the_client(cluster: Cluster, page: str) -> None:
+    run_python(on_free_ports(examples(page, "python"), cluster))["etcd"].close()
+
+
+def test_members_that_fail() -> None:
+    run_python(examples("docs/use/testing.md", "python"))
 
 
 def test_leases(cluster: Cluster) -> None:
-    run_python(on_free_ports(examples("docs/leases.md", "python"), cluster))["etcd"].close()
+    run_python(on_free_ports(examples("docs/use/leases.md", "python"), cluster))["etcd"].close()
 
 
 def test_the_client_for_v3_on_etcd() -> None:
     with etcd_data.etcd("3.6.5", tls=True) as cluster:
-        code = on_free_ports(examples("docs/client.md", "python", chapter="The client for v3"), cluster)
+        code = on_free_ports(examples("docs/use/client.md", "python"), cluster)
         run_python(code.replace("pki/ca.pem", str(cluster.ca)))
 
 
 def test_a_network_that_breaks(needs_toxiproxy: None) -> None:
-    run_python(examples("docs/client.md", "python", toxiproxy=True))
+    run_python(examples("docs/use/testing.md", "python", toxiproxy=True))
 
 
 @pytest.mark.long
 def test_the_command(cluster: Cluster) -> None:
-    script = on_free_ports(examples("docs/etcdpyctl.md", "sh"), cluster)
+    script = on_free_ports(examples("docs/use/etcdpyctl.md", "sh"), cluster)
     # Commands without flags use the ports of `make run`. Here, a variable sets other ones.
     output = run_script(script, ETCDCTL_ENDPOINTS=cluster.endpoints[0], ETCDCTL_CA_FILE="pki/ca.pem")
     assert "only one host does this" in output
@@ -114,16 +120,16 @@ def test_the_command(cluster: Cluster) -> None:
 
 @pytest.mark.skipif(shutil.which("curl") is None, reason="no `curl`: apt-get install curl")
 def test_the_v3_api(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    output = run_script(on_free_ports(examples("docs/v3.md", "sh"), cluster))
+    output = run_script(on_free_ports(examples("docs/use/v3.md", "sh"), cluster))
     assert '"events":[{"kv":{"key":"Zm9v"' in output
     for variable in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"):
         monkeypatch.delenv(variable, raising=False)  # they would replace `ca_cert`
-    run_python(examples("docs/v3.md", "python").replace("2379", cluster.endpoints[0].rpartition(":")[2]))
+    run_python(examples("docs/use/v3.md", "python").replace("2379", cluster.endpoints[0].rpartition(":")[2]))
 
 
 @pytest.mark.skipif(shutil.which("curl") is None, reason="no `curl`: apt-get install curl")
 def test_the_v2_api(cluster: Cluster) -> None:
-    output = run_script(on_free_ports(examples("docs/v2.md", "sh"), cluster))
+    output = run_script(on_free_ports(examples("docs/use/v2.md", "sh"), cluster))
     actions = "set get set set compareAndSwap create compareAndDelete set create get delete set set"
     assert re.findall(r'"action":"(\w+)"', output) == actions.split()
     assert '"value":"green"' in output.splitlines()[-1]
@@ -131,7 +137,7 @@ def test_the_v2_api(cluster: Cluster) -> None:
 
 def test_registered_programs(cluster: Cluster) -> None:
     with reserved_ports(1) as (port,):
-        script = examples("docs/registry-programs.md", "sh", chapter="Programs").replace("8000", str(port))
+        script = examples("docs/services/programs.md", "sh", chapter="Programs").replace("8000", str(port))
         show = ".venv/bin/etcdpyctl service show web"  # a reader types it when the program listens
         script = script.replace(show, f"until {show}; do sleep 0.1; done", 1)
         variables = {"ETCDCTL_ENDPOINTS": ",".join(cluster.endpoints), "ETCDCTL_CA_FILE": "pki/ca.pem"}
@@ -141,13 +147,13 @@ def test_registered_programs(cluster: Cluster) -> None:
 
 def test_the_registry_in_python(cluster: Cluster) -> None:
     with reserved_ports(1) as (port,):
-        code = on_free_ports(examples("docs/registry-programs.md", "python", chapter="Python"), cluster)
+        code = on_free_ports(examples("docs/services/programs.md", "python", chapter="Python"), cluster)
         run_python(code.replace("8000", str(port)))["etcd"].close()
 
 
 @pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))
 def test_containers(cluster: Cluster) -> None:
-    script = examples("docs/registry-containers.md", "sh")
+    script = examples("docs/services/by-hand.md", "sh", chapter="The registrar")
     show = ".venv/bin/etcdpyctl service show busybox"  # a reader types it when the registrar runs
     script = script.replace(show, f"until {show}; do sleep 0.1; done")
     variables = {"ETCDCTL_ENDPOINTS": ",".join(cluster.endpoints), "ETCDCTL_CA_FILE": "pki/ca.pem"}
@@ -158,8 +164,8 @@ def test_containers(cluster: Cluster) -> None:
 @pytest.mark.skipif(shutil.which("dig") is None, reason="no `dig`: apt-get install dnsutils")
 def test_dns(cluster: Cluster) -> None:
     with reserved_ports(1) as (port,):
-        script = examples("docs/registry-dns.md", "sh").replace("8600", str(port))
-        script = script.replace("dig ", "until_answered dig ")
+        script = examples("docs/services/dns.md", "sh") + examples("docs/reference/services/dns.md", "sh")
+        script = script.replace("8600", str(port)).replace("dig ", "until_answered dig ")
         answered = "until_answered() { until \"$@\" | grep 'ANSWER: 1'; do sleep 0.1; done; }"
         variables = {"ETCDCTL_ENDPOINTS": ",".join(cluster.endpoints), "ETCDCTL_CA_FILE": "pki/ca.pem"}
         run_script(f"{answered}\n{script}\nkill $!", **variables)
@@ -168,12 +174,12 @@ def test_dns(cluster: Cluster) -> None:
 @pytest.mark.skipif(shutil.which("curl") is None, reason="no `curl`: apt-get install curl")
 def test_the_catalog_and_maintenance(cluster: Cluster) -> None:
     with reserved_ports(1) as (port,):
-        script = examples("docs/registry-catalog.md", "sh", chapter="Start").replace("8500", str(port))
+        script = examples("docs/services/catalog.md", "sh", chapter="Start").replace("8500", str(port))
         script = script.replace("catalog &", f"catalog --listen 127.0.0.1:{port} &").replace(
             "curl ", "until_listed curl "
         )
         listed = 'until_listed() { until "$@" | grep 10.0.0.9; do sleep 0.1; done; }'
-        maintenance = examples("docs/registry-operations.md", "sh", chapter="Maintenance")
+        maintenance = examples("docs/services/operations.md", "sh", chapter="Maintenance")
         variables = {"ETCDCTL_ENDPOINTS": ",".join(cluster.endpoints), "ETCDCTL_CA_FILE": "pki/ca.pem"}
         assert '"maintenance": "new disk"' in run_script(f"{listed}\n{script}\nkill $!\n{maintenance}", **variables)
 
@@ -181,7 +187,7 @@ def test_the_catalog_and_maintenance(cluster: Cluster) -> None:
 def test_security(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     with Cluster(flags=["--bcrypt-cost=4"]) as cluster, cluster.client() as v2, GrpcClient(cluster.endpoints[0]) as v3:
-        run_script(examples("docs/security.md", "sh"), ETCDCTL_ENDPOINTS=cluster.endpoints[0])
+        run_script(examples("docs/run/security.md", "sh"), ETCDCTL_ENDPOINTS=cluster.endpoints[0])
         with pytest.raises(EtcdError, match="Insufficient credentials"):
             v2.set("/a", "1")
         with pytest.raises(GrpcError, match="user name is empty"):
@@ -193,13 +199,13 @@ def test_renewing_certificates(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     for command in ("init", "issue server infra1 --host 10.0.0.1", "issue peer infra1 --host 10.0.0.1"):
         assert etcdpyctl(f"pki {command}").code == 0
     before = {file: file.read_bytes() for file in Path("pki").iterdir()}
-    run_script(examples("docs/operations.md", "sh", chapter="Renewing certificates"))
+    run_script(examples("docs/run/by-hand.md", "sh", chapter="Renewing certificates"))
     changed = {file.name for file in before if file.read_bytes() != before[file]}
     assert changed == {"server-infra1.pem", "peer-infra1.pem"}
 
 
 def test_with_etcdctl(cluster: Cluster) -> None:
-    script = examples("docs/operations.md", "sh", chapter="With etcdctl")
+    script = examples("docs/run/monitoring.md", "sh", chapter="With etcdctl")
     output = run_script(script, ETCDCTL_ENDPOINTS=",".join(cluster.endpoints), ETCDCTL_CACERT="pki/ca.pem")
     assert "RAFT INDEX" in output
     assert "Snapshot saved" in output
@@ -210,26 +216,26 @@ def test_the_cure_for_a_full_store() -> None:
     with Cluster(flags=["--quota-backend-bytes=1000000"]) as cluster, GrpcClient(cluster.endpoints[0]) as client:
         with pytest.raises(GrpcError, match="database space exceeded"):
             [client.call("Put", put) for _ in range(20)]
-        script = examples("docs/operations.md", "sh", chapter="Find the cause")
+        script = examples("docs/run/monitoring.md", "sh", chapter="Find the cause")
         assert re.search(r"(?s) Put .* 100% .* a\n", run_script(script, ETCDCTL_ENDPOINTS=cluster.endpoints[0]))
         client.call("DeleteRange", {"key": b"a"})
-        script = examples("docs/operations.md", "sh", chapter="A full store")
+        script = examples("docs/troubleshooting.md", "sh", chapter="Space and speed")
         run_script(script, ETCDCTL_ENDPOINTS=cluster.endpoints[0])
         assert client.call("Put", put)
 
 
 def test_configuration(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    commands = examples("docs/operations.md", "sh", chapter="Configuration")
-    shown = documentation.examples("docs/operations.md", chapter="Configuration")[2]
+    commands = examples("docs/reference/run/member.md", "sh", chapter="Configuration")
+    shown = documentation.examples("docs/reference/run/member.md", chapter="Configuration")[2]
     assert shown in run_script(commands)
 
 
 def test_operations(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two chapters after the guide, which tests/docker/test_operations.py executes. The page contains example ids."""
+    """The chapters that tests/docker/test_operations.py leaves out. The page contains example ids."""
     monkeypatch.chdir(tmp_path)
-    add, remove = documentation.examples("docs/operations.md", "sh", chapter="Moving to other machines")
-    (update,) = documentation.examples("docs/operations.md", "sh", chapter="Changing URLs")
+    add, remove = documentation.examples("docs/run/by-hand.md", "sh", chapter="Moving to other machines")
+    (update,) = documentation.examples("docs/run/by-hand.md", "sh", chapter="Changing URLs")
     with Cluster(members=3, flags=[STEADY]) as cluster, cluster.client() as etcd, reserved_ports(2) as ports:
         urls = [f"https://127.0.0.1:{port}" for port in ports]
         for block, url in ((add, urls[0]), (update, urls[1]), (remove, "")):

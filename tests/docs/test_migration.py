@@ -1,4 +1,4 @@
-"""The steps in docs/migration.md, with a real etcd, and with clients that were written for it."""
+"""The steps in docs/run/migration.md, with a real etcd, and with clients that were written for it."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.cluster import STEADY, Cluster, clean_environment, eventually
 from tests.support.documentation import examples
 from tests.support.mirror import ETCD, NO_ETCD, etcd_cluster
 
-PAGE = "docs/migration.md"
+PAGE = "docs/run/migration.md"
 FOLLOWS = "All keys are copied. Following the source"
 TTL = 20
 PAUSE_SECONDS = 0.01

@@ -20,7 +20,8 @@ def test_the_page_is_current(name):
 
 def test_the_index_links_to_every_page_and_no_other_is_left():
     assert {file.name for file in reference.FOLDER.glob("*.md")} == {"README.md", *reference.PAGES}
-    assert set(re.findall(r"\]\(([\w.-]+)\)", read("README.md"))) == set(reference.PAGES)
+    written = {str(file.relative_to(reference.FOLDER)) for file in reference.FOLDER.glob("*/*.md")}
+    assert set(re.findall(r"\]\(([\w./-]+)\)", read("README.md"))) == {*reference.PAGES, *written}
 
 
 @pytest.mark.parametrize(("name", "package"), python_api.PACKAGES.items(), ids=python_api.PACKAGES)

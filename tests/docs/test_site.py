@@ -40,5 +40,5 @@ def test_a_link_to_no_file_of_the_repository_fails_and_names_its_page(tmp_path, 
 
 def test_the_navigation_has_each_page_of_the_manual():
     navigation = tomllib.loads((ROOT / "docs/tools/zensical.toml").read_text())["project"]["nav"]
-    pages = (*ROOT.glob("docs/*.md"), *ROOT.glob("docs/*/README.md"), *ROOT.glob("docs/reference/*.md"))
+    pages = set(ROOT.glob("docs/**/*.md")) - set(ROOT.glob("docs/decisions/0*.md"))
     assert set(re.findall(r"docs/[\w/-]+\.md", str(navigation))) == {str(page.relative_to(ROOT)) for page in pages}

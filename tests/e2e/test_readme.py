@@ -1,6 +1,6 @@
-"""Runs all commands and examples of the README: `make run`, the tour, the Python examples, Ctrl-C.
+"""Runs all commands and examples of the README and of "Getting started", from `make run` to Ctrl-C.
 
-The commands and their order are those of the README. Only the ports and the directory differ.
+The commands and their order are those of the pages. Only the ports and the directory differ.
 """
 
 from __future__ import annotations
@@ -119,22 +119,20 @@ def press_ctrl_c(terminal: subprocess.Popen[str]) -> int:
 
 
 def examples(language: str) -> list[str]:
-    """`tests/docker/test_several_hosts.py` runs those for several hosts."""
-    elsewhere = documentation.examples("README.md", language, chapter="On several hosts")
-    return [example for example in documentation.examples("README.md", language) if example not in elsewhere]
+    return [one for page in ("README.md", "docs/getting-started.md") for one in documentation.examples(page, language)]
 
 
 @pytest.mark.skipif(shutil.which("curl") is None, reason="no `curl`: apt-get install curl")
 @pytest.mark.timeout(300)
 def test_the_readme_from_make_run_to_the_last_command(tmp_path: Path) -> None:
-    *programs, test = examples("python")
+    lock, test, *programs = examples("python")
     (tmp_path / "test_config.py").write_text(test)
     with new_user(tmp_path) as user:
         tour = Tour(user)
         for command in "".join(examples("sh")).splitlines():
             tour.do(command)
         eventually(lambda: len(_STARTED.findall(user.output.read_text())) == 4, "the killed one's return")
-        (tmp_path / "examples.py").write_text(user.moved("\n".join(programs)))
+        (tmp_path / "examples.py").write_text(user.moved("\n".join([lock, *programs])))
         assert user.run(".venv/bin/python examples.py").splitlines() == [
             "only one program runs this",
             "/config/size",
@@ -161,8 +159,11 @@ class Tour:
             eventually(lambda: user.output.read_text().count("member started") == 3, "start of the members", 60)
             eventually(lambda: "# Web UI: https://" in user.output.read_text(), "the end of the start", 60)
             assert re.search(r"^ETCDCTL_ENDPOINTS=https://.*^# Web UI: https://", user.output.read_text(), re.M | re.S)
-        elif " install " in command or command == "make test":
-            pass  # all is installed, and the tests are running
+        elif " install " in command or command == "make registry":
+            pass  # all is installed, and tests/docker/test_make_registry.py runs the registry
+        elif command.endswith("get /greeting"):
+            if "etcdpyctl" in command or shutil.which("etcdctl"):  # that is not among the README's packages
+                assert user.run(user.moved(command)).split() == ["/greeting", "hello"]
         elif "honcho start" in command:
             self.terminals.append(user.begin(command.replace("infra1", self._leader)))
         elif "watch" in command:
@@ -175,7 +176,7 @@ class Tour:
         elif "member list" in command:
             (self._leader,) = re.findall(r"name=(\w+).*isLeader=true", user.run(command))
         else:
-            user.run(command)
+            user.run(re.sub("^pytest", ".venv/bin/pytest", command))
 
     def _change_until_it_is_shown(self, command: str, watching: subprocess.Popen[str]) -> None:
         """Repeats the change until the watch shows it, because the test can't see when the watch begins."""

@@ -25,7 +25,7 @@ from tests.support.waiting import until
 
 
 def test_the_manuals_counter_survives_a_kill_and_ctrl_c(tmp_path):
-    (code,) = documentation.examples("docs/raft.md", "python", chapter="A first program")
+    (code,) = documentation.examples("docs/use/raft.md", "python", chapter="A first program")
     for port in (7001, 7002, 7003):
         code = code.replace(f':{port}"', f':{free_port()}"')
     (tmp_path / "counter.py").write_text(code)

@@ -1,4 +1,4 @@
-"""Writes the summary line in `docs/reliability.md` from all runs in `build/jepsen`:
+"""Writes the summary line in `docs/project/fault-tests.md` from all runs in `build/jepsen`:
 
     python -m tests.jepsen.reliability
 
@@ -19,7 +19,7 @@ from tests.jepsen.verdict import WORST_FIRST
 
 CHECKOUT: Final = Path(__file__).parents[2]
 RUNS: Final = CHECKOUT / "build" / "jepsen"
-DOCUMENT: Final = CHECKOUT / "docs" / "reliability.md"
+DOCUMENT: Final = CHECKOUT / "docs/project/fault-tests.md"
 BEGIN, END = "<!-- runs: written by python -m tests.jepsen.reliability -->\n", "<!-- end of runs -->\n"
 
 

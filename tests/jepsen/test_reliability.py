@@ -1,4 +1,4 @@
-"""The summary in `docs/reliability.md` comes from the runs on the disk."""
+"""The summary in `docs/project/fault-tests.md` comes from the runs on the disk."""
 
 from __future__ import annotations
 

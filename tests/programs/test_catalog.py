@@ -1,4 +1,4 @@
-"""The real Traefik and Prometheus follow `etcdpyctl catalog`, with the settings of docs/registry-catalog.md."""
+"""The real Traefik and Prometheus follow `etcdpyctl catalog`, with the settings of docs/services/catalog.md."""
 
 import contextlib
 import json
@@ -20,7 +20,7 @@ from tests.support.ports import free_port
 from tests.support.programs import program
 
 ETCDPYCTL = str(Path(sys.executable).with_name("etcdpyctl"))
-PAGE = "docs/registry-catalog.md"
+PAGE = "docs/services/catalog.md"
 SECONDS = 60
 
 

@@ -96,7 +96,7 @@ def test_the_manual_s_command_for_a_git_url_compiles_also_after_a_plain_installa
     succeed("tar", "--extract", "--strip-components=1", "--file", *dist.glob("*.tar.gz"), cwd=tmp_path)
     commit = "git init && git add . && git -c user.name=a -c user.email=a@example.com commit --no-gpg-sign -m all"
     succeed("sh", "-c", commit, cwd=tmp_path)
-    manual = (ROOT / "docs/install.md").read_text()
+    manual = (ROOT / "docs/run/install.md").read_text()
     url = re.search(r"`(file:\S+)/PATH`", manual)[1] + str(tmp_path)
     *flags, wanted = shlex.split(re.search(r"ETCDPY_COMPILE=1 pip install (.*git\+URL')", manual)[1])
     quick = "--no-deps", "--no-build-isolation", "--no-compile", "--target=installed"

@@ -42,9 +42,9 @@ class Members(AsyncExitStack):
 
 
 def from_the_guide(chapter, name):
-    """What the example in this chapter of docs/raft.md defines."""
+    """What the example in this chapter of docs/use/raft.md defines."""
     names = {"__name__": "guide"}
-    exec(documentation.examples("docs/raft.md", "python", chapter=chapter)[0], names)
+    exec(documentation.examples("docs/use/raft.md", "python", chapter=chapter)[0], names)
     return names[name]
 
 

@@ -1,4 +1,4 @@
-"""The flags of etcd, and the table of their effects in docs/migration.md.
+"""The flags of etcd, and the table of their effects in docs/reference/run/etcd.md.
 
 `python -m tests.support.etcd_flags` writes the table again.
 """
@@ -13,7 +13,7 @@ from etcdpy.server.config.config import FLAGS
 from etcdpy.server.config.flags import find_flag
 from etcdpy.server.config.foreign_flags import FIRST_START, FOREIGN
 
-PAGE = Path(__file__).parents[2] / "docs" / "migration.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/run/etcd.md"
 TABLE = re.compile(r"(?<=<!-- generated: python -m tests.support.etcd_flags -->\n).*?(?=<!-- end -->)", re.DOTALL)
 
 _LINES = (Path(__file__).parents[1] / "fixtures" / "etcd-flags.txt").read_text().splitlines()
@@ -25,7 +25,7 @@ _DIFFERENCES = {
     "auth-token-ttl": "without the flag, tokens don't expire",
     "cipher-suites": "suites without forward secrecy or AEAD are left out, with a warning",
     "corrupt-check-time": "the default is `1m`, and a large store is"
-    " [compared](operations.md#members-that-differ) less often",
+    " [compared](storage.md#corruption-checks) less often",
     "cors": "`*` lets other websites only read",
     "enable-v2": "the default is true",
     "feature-gates": "gates other than `InitialCorruptCheck` and `CompactHashCheck` are ignored with a warning",

@@ -62,7 +62,7 @@ def kubeadm_client_flags(directory):
 
 def revert_by_the_manual(revision, endpoints, *flags):
     """Of the namespace `shop`."""
-    script = Page("docs/operations.md", "Undo a mistake").example("/registry/").strip().replace("4710", revision)
+    script = Page("docs/run/backups.md", "Undo a mistake").example("/registry/").strip().replace("4710", revision)
     command = " ".join([ETCDPYCTL, f"--endpoints={','.join(endpoints)}", *flags])
     subprocess.run(["bash", "-ec", f"{script.replace('etcdpyctl', command)} --yes"], check=True)
 

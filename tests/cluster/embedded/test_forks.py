@@ -54,7 +54,7 @@ print("reopened:", open_member().blocking.propose(1), flush=True)
 
 @pytest.fixture(scope="module")
 def ended(tmp_path_factory):
-    guide = documentation.examples("docs/raft.md", "python", chapter="Threads and synchronous views")[0]
+    guide = documentation.examples("docs/use/raft.md", "python", chapter="Threads and synchronous views")[0]
     command = [sys.executable, "-c", guide + PROGRAM, str(free_port())]
     return subprocess.run(command, cwd=tmp_path_factory.mktemp("forks"), capture_output=True, text=True, timeout=100)
 

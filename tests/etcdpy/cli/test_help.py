@@ -181,7 +181,7 @@ def _exit_code(line: str) -> int:
 
 
 def test_the_table_of_exit_codes_is_true(etcd, cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    chapter = (ROOT / "docs/etcdpyctl.md").read_text().partition("## Exit codes")[2].partition("\n## ")[0]
+    chapter = (ROOT / "docs/reference/use/commands.md").read_text().partition("## Exit codes")[2].partition("\n## ")[0]
     rows = re.findall(r"(?m)^\| (.*) \| (\d.*) \| (\d.*) \|$", chapter)
     monkeypatch.chdir(tmp_path)
     tls = f"--endpoints {cluster.endpoints[0].replace('http', 'https')}"

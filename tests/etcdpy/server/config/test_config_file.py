@@ -178,7 +178,7 @@ def test_etcd_can_read_the_types_of_printed_values() -> None:
 
 
 def test_the_file_in_the_documentation() -> None:
-    (example,) = examples("docs/operations.md", "yaml", chapter="Configuration")
+    (example,) = examples("docs/reference/run/member.md", "yaml", chapter="Configuration")
     config = from_file(example)
     assert (config.name, config.peer_client_cert_auth, len(config.initial_cluster)) == ("infra1", True, 3)
 
