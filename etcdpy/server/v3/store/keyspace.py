@@ -8,9 +8,11 @@ Writes belong to the next revision until `commit` ends it. Reads see them immedi
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Iterator
 from typing import Final
 
+from etcdpy.server.snapshot_rows import collector_off
 from etcdpy.server.v3.store.history import History, Slot
 from etcdpy.server.v3.store.leases import Leases
 from etcdpy.server.v3.store.milestones import VERSIONS_APART, Milestones
@@ -22,6 +24,9 @@ from etcdpy.server.v3.store.sorted_records import SortedRecords
 # keys.
 KEY_BYTES: Final = 130
 VERSION_BYTES: Final = 170
+
+HUGE_DELETION: Final = 30_000
+"""The lists and tombstones of so many keys are hidden from the garbage collector: see `process/garbage.py`."""
 
 
 class Keyspace:
@@ -82,7 +87,14 @@ class Keyspace:
         """Like `delete` for living versions in the order of their keys, but faster if there are many."""
         if len(records) == 1:
             self.delete(records[0])
-            return
+        elif len(records) < HUGE_DELETION:
+            self._delete_several(records)
+        else:
+            with collector_off():
+                self._delete_several(records)
+                gc.freeze()
+
+    def _delete_several(self, records: list[Record]) -> None:
         if len(records) > LARGE:
             self._known_runs[len(self.changes)] = len(self.changes) + len(records) - 1
         self.living.remove_all([record.key for record in records])

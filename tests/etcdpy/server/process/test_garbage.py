@@ -329,3 +329,20 @@ def test_a_snapshot_does_not_keep_the_garbage_of_its_moment_for_good(snapshot):
     snapshot(state)
     gc.collect()
     assert cycle() is None
+
+
+def test_no_collection_visits_the_keys_of_a_large_deletion():
+    def record(phase, info):
+        visited.append(len(gc.get_referents(*gc.get_objects(0))))
+
+    store, visited = StateMachine(Store()).v3.store, []
+    for number in range(40_000):
+        store.put(Put(b"/%d" % number))
+    GarbageCollection(lambda: 0.0, lambda: store.bytes)
+    gc.callbacks.append(record)
+    try:
+        assert store.delete_range(DeleteRange(b"/", b"0")).deleted == 40_000
+        gc.collect(0)
+    finally:
+        gc.callbacks.remove(record)
+    assert (max(visited) <= VISITED_AT_MOST, gc.isenabled()) == (True, True)
