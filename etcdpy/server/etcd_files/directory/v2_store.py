@@ -22,7 +22,7 @@ from etcdpy.server.v2.auth.model import Permissions, Role, User, as_names
 from etcdpy.server.v2.errors import EtcdError
 from etcdpy.server.v2.state_machine import EtcdStateMachine
 from etcdpy.server.v2.store.key_node import Directory, File, Node
-from etcdpy.server.v2.store.store import NODE_BYTES, Store
+from etcdpy.server.v2.store.store import NODE_BYTES, Store, deadline_bytes, text_bytes
 from etcdpy.server.v2.store.ttl_heap import Deadline
 
 METHODS: Final = frozenset((b"PUT", b"POST", b"DELETE", b"SYNC", b"QGET", b"GET", b"HEAD"))
@@ -155,9 +155,10 @@ def _fill(store: Store, root: Directory, index: int) -> None:
     size = 0
     deadlines: list[Deadline] = []
     for path, name, node in _walk(root):
-        size += NODE_BYTES + len(name) + (len(node.value) if isinstance(node, File) else 0)
+        size += NODE_BYTES + text_bytes(name) + (text_bytes(node.value) if isinstance(node, File) else 0)
         if node.expiration_ns is not None:
             deadlines.append((node.expiration_ns, node.created_index, path))
+            size += deadline_bytes(path)
     store.restore(index, size, root, deadlines, (), {}, None)
 
 
