@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from raft.messages import Message, MessageType
+from raft.messages import COMMIT_ONLY, Message, MessageType
 
 APP, SNAP, APP_RESP = MessageType.APP, MessageType.SNAP, MessageType.APP_RESP
 
@@ -40,7 +40,9 @@ class AppendRules:
             self._fail(member, message, f"commits {log.commit}, but had committed {commit} and got entries up to {end}")
         if log.last_index < last_index and not conflicts:
             self._fail(member, message, f"cuts its log from {last_index} to {log.last_index} without a conflict")
-        if answer is None or answer.type != APP_RESP or answer.to != message.sender:
+        if answer is None and message.context == COMMIT_ONLY and not message.entries:
+            self._check_taken(member, raft, message, end, max(commit, end))
+        elif answer is None or answer.type != APP_RESP or answer.to != message.sender:
             self._fail(member, message, "gives no answer")
         elif answer.reject:
             self._check_hint(member, raft, message, answer.reject_hint)
