@@ -10,7 +10,7 @@ import ipaddress
 import ssl
 import sys
 from collections.abc import Iterable, Mapping
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 from urllib.parse import urlsplit
 
 from cryptography import x509
@@ -33,7 +33,7 @@ def shown_by(connection: ssl.SSLObject) -> list[x509.Certificate]:
 def _chain(connection: ssl.SSLObject, method: str) -> list[x509.Certificate]:
     if sys.version_info >= (3, 13):
         return [x509.load_der_x509_certificate(each) for each in getattr(connection, method)()]
-    inner: Any = connection._sslobj  # type: ignore[attr-defined]  # has the same methods, but they are private before 3.13
+    inner = cast(Any, connection)._sslobj  # has the same methods, but they are private before 3.13
     return [x509.load_pem_x509_certificate(each.public_bytes().encode()) for each in getattr(inner, method)() or ()]
 
 

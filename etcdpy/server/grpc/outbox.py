@@ -33,6 +33,7 @@ from etcdpy.server.http.link import Link
 from etcdpy.server.http.two_threads import Write, write_all
 from etcdpy.server.process.memory import PROGRESS_BYTES
 from etcdpy.server.process.scheduler import LARGE, SMALL, Job, Share
+from etcdpy.server.process.system import TCP_NOTSENT_LOWAT
 from etcdpy.server.process.work import Work
 
 log = logging.getLogger(logger_name(__name__))
@@ -107,9 +108,9 @@ class Outbox(Job):
         """Otherwise a renewal's response may wait behind megabytes. Not for plain requests: their clients may pause
         without a limit only if the kernel has taken the response."""
         raw = self.link.transport.get_extra_info("socket")
-        if raw is not None and hasattr(socket, "TCP_NOTSENT_LOWAT"):
+        if raw is not None:
             with suppress(OSError, ValueError):  # a Unix socket, or a closed one
-                raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, PIECE_BYTES)
+                raw.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, PIECE_BYTES)
 
     def flush_soon(self) -> None:
         if not self._is_due:

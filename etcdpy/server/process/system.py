@@ -14,6 +14,9 @@ from typing import Final
 MAX_DESCRIPTORS_ON_MACOS: Final = 10_240
 """OPEN_MAX. The hard limit there is "unlimited", but the kernel has a limit of its own, which is at least this one."""
 
+TCP_NOTSENT_LOWAT: Final[int] = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
+"""A Python that was built with old headers of Linux, such as conda's, has no name for this option."""
+
 _BYTES_ACKED: Final = slice(120, 128)
 """In Linux's `struct tcp_info`."""
 _SO_NWRITE: Final = 0x1024

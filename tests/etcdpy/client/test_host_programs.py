@@ -310,7 +310,7 @@ def test_both_clients_work_without_what_windows_lacks(cluster, tmp_path):
             signal: "pthread_sigmask SIGALRM SIGKILL", time: "clock_gettime CLOCK_BOOTTIME CLOCK_MONOTONIC",
         }.items():
             for name in names.split():
-                delattr(module, name)
+                vars(module).pop(name, None)
         socket.socketpair = lambda pair=socket.socketpair: pair(1)
         selectors.DefaultSelector = selectors.SelectSelector
         absent = "fcntl termios resource pwd grp uvloop aiohttp grpc google.protobuf cluster raft etcdpy.server.v3"

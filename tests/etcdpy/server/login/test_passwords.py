@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import threading
 from collections.abc import Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -31,8 +32,12 @@ def test_the_waiting_passwords_of_all_addresses_have_one_limit(monkeypatch: pyte
     monkeypatch.setattr("etcdpy.server.login.passwords.MAX_WAITING", 2)
 
     async def scenario(passwords: Passwords) -> None:
+        all_have_asked = threading.Event()
+        monkeypatch.setattr(bcrypt, "checkpw", lambda *_: all_have_asked.wait())
         checks = [passwords.is_right(b"x", None, "", f"1.1.1.{number}") for number in range(4)]
-        answers = await asyncio.gather(*checks, return_exceptions=True)
+        asking = asyncio.gather(*checks, return_exceptions=True)
+        asyncio.get_running_loop().call_soon(all_have_asked.set)
+        answers = await asking
         assert [type(answer) for answer in answers] == [bool, bool, bool, Busy]  # the first one does not wait
 
     run(scenario)

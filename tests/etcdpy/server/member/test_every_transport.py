@@ -27,6 +27,7 @@ from etcdpy.server.http.stalls import StallTimer
 from etcdpy.server.process import memory
 from etcdpy.server.process.listening import Address, bind
 from etcdpy.server.process.scheduler import SMALL
+from etcdpy.server.process.system import TCP_NOTSENT_LOWAT
 from etcdpy.server.v2.api.reads import Reads
 from etcdpy.server.v3.rpc.call import Call
 from etcdpy.server.v3.rpc.kv import Keys
@@ -477,7 +478,7 @@ async def test_a_watcher_that_does_not_read_costs_no_time(api):
 async def test_only_grpc_shortens_the_queue_of_the_kernel(api):
     """A client of HTTP may pause for any time if the kernel has taken its response."""
     with bind(Address(socket.AF_INET, "127.0.0.1", 0), False).socket as listening:
-        assert listening.getsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT) == 0
+        assert listening.getsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT) == 0
     link, limits = await api.link(), []
     assert await link.status(link.v3("kv/put", {"key": "a"})) == 200
     for descriptor in os.listdir("/proc/self/fd"):
@@ -485,7 +486,7 @@ async def test_only_grpc_shortens_the_queue_of_the_kernel(api):
             if stat.S_ISSOCK(os.fstat(int(descriptor)).st_mode):
                 with socket.socket(fileno=os.dup(int(descriptor))) as raw:
                     if raw.getpeername() == link.transport.get_extra_info("sockname"):
-                        limits.append(raw.getsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT))
+                        limits.append(raw.getsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT))
     assert limits == [64 << 10 if isinstance(link, Grpc) else 0]
 
 
