@@ -59,10 +59,12 @@ groups:
             Cluster "{{ $labels.job }}": {{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} fail with
             status 5xx.
 
+      # A call that waits for other clients, such as a watch, also reaches its deadline in a healthy cluster.
       - alert: etcdHighNumberOfFailedGRPCRequests
         expr: >-
           sum without (grpc_type, grpc_code) (rate(grpc_server_handled_total{job=~".*etcd.*",
-          grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m]))
+          grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])
+          unless rate(grpc_server_handled_total{grpc_code="DeadlineExceeded", grpc_method=~"Watch|Observe|Lock|Campaign"}[5m]))
           / sum without (grpc_type, grpc_code) (rate(grpc_server_handled_total{job=~".*etcd.*"}[5m])) > 0.01
         for: 10m
         labels:

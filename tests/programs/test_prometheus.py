@@ -49,11 +49,12 @@ def test_each_graph_of_the_dashboard_has_data(cluster: Cluster, prometheus: Prom
 
 
 class Case(NamedTuple):
-    """The values of series, one each minute, and the alert that fires after an hour."""
+    """The values of series, one each minute, and an alert that fires after an hour, or must not."""
 
     alert: str
     series: dict[str, str]
     severity: str = "warning"
+    fires: bool = True
 
 
 BUCKETS = ("0.1", "0.256", "0.512", "0.768", "1.024", "2.048", "+Inf")
@@ -89,6 +90,21 @@ CASES = [
         "etcdHighNumberOfFailedGRPCRequests",
         gauge("grpc_server_handled_total", "0+2x60", ',grpc_method="Put",grpc_code="Unavailable"')
         | gauge("grpc_server_handled_total", "0+98x60", ',grpc_method="Put",grpc_code="OK"'),
+    ),
+    *(
+        Case(
+            "etcdHighNumberOfFailedGRPCRequests",
+            gauge("grpc_server_handled_total", "0+2x60", f',grpc_method="{method}",grpc_code="{code}"'),
+            fires=fires,
+        )
+        for method, code, fires in (
+            ("Put", "DeadlineExceeded", True),
+            ("Watch", "Unavailable", True),
+            ("Watch", "DeadlineExceeded", False),
+            ("Observe", "DeadlineExceeded", False),
+            ("Lock", "DeadlineExceeded", False),
+            ("Campaign", "DeadlineExceeded", False),
+        )
     ),
     Case("etcdGRPCRequestsSlow", slow("grpc_server_handling_seconds", 0.2, ',grpc_service="etcdserverpb.KV"')),
     Case("etcdHTTPRequestsSlow", slow("etcd_http_successful_duration_seconds", 0.2, ',method="PUT"')),
@@ -148,7 +164,7 @@ def test_each_alert_fires_for_its_reason(tmp_path: Path) -> None:
                 {
                     "expr": f'count(ALERTS{{alertname="{case.alert}",severity="{case.severity}",alertstate="firing"}})',
                     "eval_time": "1h",
-                    "exp_samples": [{"labels": "{}", "value": 1}],
+                    "exp_samples": [{"labels": "{}", "value": 1}] if case.fires else [],
                 }
             ],
         }
