@@ -21,6 +21,7 @@ from etcdpy.recovery.revert.plan import Change, Entry
 KEY_BYTES: Final = 130
 VERSION_BYTES: Final = 170
 NODE_BYTES: Final = 240
+DEADLINE_BYTES: Final = 180
 """What the stores count besides names and values. A client may lack the server's packages, so a test compares them."""
 FULLEST_PERCENT: Final = 99
 """The rest is for the other writers."""
@@ -94,7 +95,16 @@ def read_usage(member: Client) -> Usage | None:
 
 
 def _node_bytes(key: str, entry: Entry | None) -> int:
-    return 0 if entry is None else NODE_BYTES + _length(key.rpartition("/")[2]) + _length(entry.value or "")
+    if entry is None:
+        return 0
+    deadline = 0 if entry.expires is None else DEADLINE_BYTES + _text_bytes(key)
+    return NODE_BYTES + _text_bytes(key.rpartition("/")[2]) + _text_bytes(entry.value or "") + deadline
+
+
+def _text_bytes(text: str) -> int:
+    """In v2, each character counts as much as the widest one needs in memory."""
+    widest = 0 if text.isascii() else ord(max(text))
+    return len(text) * (1 if widest <= 0xFF else 2 if widest <= 0xFFFF else 4)
 
 
 def _length(text: str) -> int:
