@@ -42,7 +42,7 @@ HOT = {
     "etcdpy/server/v2": "errors service state_machine",
     "etcdpy/server/v2/api": "counters keys parse reads render watch",
     "etcdpy/server/v2/auth": "access_control check model",
-    "etcdpy/server/v2/store": "event event_history frozen key_node listing snapshot stats store ttl_heap"
+    "etcdpy/server/v2/store": "event event_history frozen key_node listing snapshot stats store text_size ttl_heap"
     " watcher watcher_hub",
     "etcdpy/server/v3": "checks renewals service state_machine",
     "etcdpy/server/v3/auth": "model permissions tokens",

@@ -52,6 +52,11 @@ def quota_for(used_bytes: int) -> int:
     return ((used_bytes * 100 // WARNING_PERCENT >> 20) + 1) << 20
 
 
+def fitting_quota(memory: MemoryLimit) -> int:
+    """The largest quota that is safe with this memory. It may be negative."""
+    return (memory.size - BASE_MEMORY_BYTES) * 100 // MEMORY_PERCENT
+
+
 def warn_if_memory_is_short(quota_bytes: int, memory: MemoryLimit | None) -> None:
     """A full store only refuses writes. A member without memory is killed, and again when it loads its data."""
     needed = BASE_MEMORY_BYTES + quota_bytes * MEMORY_PERCENT // 100
@@ -60,6 +65,6 @@ def warn_if_memory_is_short(quota_bytes: int, memory: MemoryLimit | None) -> Non
     fields: dict[str, object] = {"quota": "unlimited", "memory_limit": memory.size, "limit_from": str(memory.source)}
     if quota_bytes < sys.maxsize:
         fields.update(quota=quota_bytes, memory_needed=needed)
-    fitting = (memory.size - BASE_MEMORY_BYTES) * 100 // MEMORY_PERCENT
+    fitting = fitting_quota(memory)
     advice = "give the member more memory" + (f", or set --quota-backend-bytes={fitting}" if fitting > 0 else "")
     log.warning(f"the quota does not fit in memory: {advice}", extra={"fields": fields})

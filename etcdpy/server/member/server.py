@@ -46,6 +46,7 @@ from etcdpy.server.member.commands import since
 from etcdpy.server.member.etcd_import import open_data_dir
 from etcdpy.server.member.events import Events
 from etcdpy.server.member.first_start import QuotaTooSmall, is_unused_restore, validate_size
+from etcdpy.server.member.history_room import HistoryRoom
 from etcdpy.server.member.initial_check import DataDiffers
 from etcdpy.server.member.member_tls import MemberTls, make_tls, warnings
 from etcdpy.server.member.ports import Peers, Ports, open_ports
@@ -61,6 +62,7 @@ from etcdpy.server.process.acceptor import Acceptor
 from etcdpy.server.process.descriptors import limit_for_clients, limit_for_peers, reserve_for_probes
 from etcdpy.server.process.garbage import GarbageCollection
 from etcdpy.server.process.memory import FREE_BYTES
+from etcdpy.server.process.memory_limit import memory_limit
 from etcdpy.server.process.scheduler import Share
 from etcdpy.server.process.stop_signals import on_stop_signals
 from etcdpy.server.process.systemd import notify, notify_when_ready
@@ -161,7 +163,7 @@ def _replica_config(config: Config) -> ReplicaConfig:
 
 def _client_bytes(share: Share, history: EventHistory) -> int:
     """The history of v2 is kept for watches, and is no part of the store's size."""
-    return share.memory.total + FREE_BYTES * len(share.records.open) + history.value_bytes()
+    return share.memory.total + FREE_BYTES * len(share.records.open) + history.memory_bytes()
 
 
 class Server:
@@ -188,6 +190,7 @@ class Server:
         files = assembly.open_files(disk, syncer, hopeful=hopeful)
         self.store = Store(config.v2_quirks, config.watch_history)
         self._state_machine = StateMachine(self.store)
+        self._history_room = HistoryRoom(self._state_machine, config.quota_backend_bytes, memory_limit())
         self.replica, self._transport = assembly.open_replica(files, self._state_machine)
         self._transport.stats.begin_transfer = self._sources.transfers.begin
         self._sources.is_compiled = is_compiled(raft.rawnode)
@@ -217,6 +220,7 @@ class Server:
         state.new_containers = garbage.excluding_large_store
         self.replica.at_each_tick(garbage.check)
         self.replica.at_each_tick(repacking.tick)
+        self.replica.at_each_tick(self._history_room.tick)
         self.replica.at_each_tick(self._sources.event_loop.check)
         self.replica.at_each_tick(self._events.expiries.tick)
         self.replica.after_each_ready(self._events.check)

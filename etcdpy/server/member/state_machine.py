@@ -99,9 +99,10 @@ class StateMachine:
         return snapshot.summarize(self.v2.dump()).keys + len(self.v3.store.keys.living)
 
     def dump_bytes(self) -> int:
-        """With the events of v2, and without most of what the objects of v3 cost in memory."""
-        keys = self.v3.store.keys
-        return self.used_bytes() + self.v2.store.history.value_bytes() - _ONLY_IN_MEMORY_BYTES * len(keys.living)
+        """With the events of v2, and without most of what only the memory needs."""
+        v2, keys = self.v2.store, self.v3.store.keys
+        unsaved = v2.unsaved_bytes + _ONLY_IN_MEMORY_BYTES * len(keys.living)
+        return self.used_bytes() + v2.history.value_bytes() - unsaved
 
     def adds_data(self, command: Any) -> bool:
         """Whether a full store would refuse it."""

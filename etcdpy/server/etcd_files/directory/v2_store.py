@@ -22,7 +22,8 @@ from etcdpy.server.v2.auth.model import Permissions, Role, User, as_names
 from etcdpy.server.v2.errors import EtcdError
 from etcdpy.server.v2.state_machine import EtcdStateMachine
 from etcdpy.server.v2.store.key_node import Directory, File, Node
-from etcdpy.server.v2.store.store import NODE_BYTES, Store, deadline_bytes, text_bytes
+from etcdpy.server.v2.store.store import NODE_BYTES, Store, deadline_bytes, unsaved_bytes
+from etcdpy.server.v2.store.text_size import text_bytes
 from etcdpy.server.v2.store.ttl_heap import Deadline
 
 METHODS: Final = frozenset((b"PUT", b"POST", b"DELETE", b"SYNC", b"QGET", b"GET", b"HEAD"))
@@ -152,14 +153,15 @@ def _expiration_ns(text: str) -> int | None:
 
 
 def _fill(store: Store, root: Directory, index: int) -> None:
-    size = 0
+    size = unsaved = 0
     deadlines: list[Deadline] = []
     for path, name, node in _walk(root):
         size += NODE_BYTES + text_bytes(name) + (text_bytes(node.value) if isinstance(node, File) else 0)
+        unsaved += unsaved_bytes(node)
         if node.expiration_ns is not None:
             deadlines.append((node.expiration_ns, node.created_index, path))
             size += deadline_bytes(path)
-    store.restore(index, size, root, deadlines, (), {}, None)
+    store.restore(index, size, unsaved, root, deadlines, (), {}, None)
 
 
 def _walk(root: Directory) -> Iterator[tuple[str, str, Node]]:

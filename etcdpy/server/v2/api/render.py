@@ -122,6 +122,7 @@ def event_body(event: Event) -> bytes:
         previous = f',"prevNode":{render_node(event.prev_node)}' if event.prev_node is not None else ""
         text = f'{{"action":"{event.action}","node":{render_node(event.node)}{previous}}}\n'
         body = event.rendered = text.encode()
+        event.count_json(len(body))
     return body
 
 

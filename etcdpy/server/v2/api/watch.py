@@ -193,4 +193,5 @@ def _chunk(event: Event, framing: Framing) -> bytes:
     data = event.chunked
     if data is None:
         data = event.chunked = chunk(event_body(event), framing)
+        event.count_json(len(data))
     return data

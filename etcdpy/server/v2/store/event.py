@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
+
+from etcdpy.server.v2.store.text_size import saved_bytes, text_bytes
+
+EVENT_BYTES: Final = 500
+"""The memory for an event without its texts."""
 
 
 class NodeView:
@@ -57,13 +62,33 @@ class NodeView:
         return f"NodeView{self.fields()}"
 
 
+class Account:
+    """The memory of all events in a history. They refer to this, because the history itself would make a cycle."""
+
+    def __init__(self) -> None:
+        self.size = 0
+
+
 class Event:
     """`index` is the index of the event, and `store_index` that of the store at the time of the answer. Watchers don't
     see an event with `refresh`. `rendered` and `chunked` keep the encoded JSON, so that it is encoded only once for all
-    watchers.
+    watchers. While a history has the event, its memory is a part of `account`.
     """
 
-    __slots__ = ("action", "chunked", "index", "node", "prev_node", "refresh", "rendered", "store_index")
+    __slots__ = (
+        "account",
+        "action",
+        "chunked",
+        "index",
+        "json_bytes",
+        "node",
+        "node_bytes",
+        "prev_node",
+        "refresh",
+        "rendered",
+        "store_index",
+        "value_bytes",
+    )
 
     def __init__(
         self,
@@ -81,6 +106,29 @@ class Event:
         self.refresh = refresh
         self.rendered: bytes | None = None
         self.chunked: bytes | None = None
+        self.account: Account | None = None
+        self.json_bytes = 0  # of `rendered` and `chunked`
+        self.node_bytes = 0  # the rest of its memory
+        self.value_bytes = 0  # in a snapshot
+
+    def count_in(self, account: Account) -> None:
+        """Both values count, although events share them at first: after a snapshot, they don't."""
+        key, value = self.node.key, self.node.value or ""
+        previous = "" if self.prev_node is None else self.prev_node.value or ""
+        if key.isascii() and value.isascii() and previous.isascii():
+            self.value_bytes = len(value) + len(previous)
+            self.node_bytes = EVENT_BYTES + 2 * len(key) + self.value_bytes
+        else:
+            self.value_bytes = saved_bytes(value) + saved_bytes(previous)
+            self.node_bytes = EVENT_BYTES + 2 * text_bytes(key) + text_bytes(value) + text_bytes(previous)
+        self.account = account
+        account.size += self.node_bytes + self.json_bytes
+
+    def count_json(self, more_bytes: int) -> None:
+        """Call this when `rendered` or `chunked` changes."""
+        self.json_bytes += more_bytes
+        if self.account is not None:
+            self.account.size += more_bytes
 
     @property
     def created(self) -> bool:

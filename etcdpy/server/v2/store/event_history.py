@@ -11,13 +11,14 @@ watch of `/ddx`.
 
 from __future__ import annotations
 
+import sys
 from collections import deque
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final, TypeAlias
 
 from etcdpy.server.v2.errors import EVENT_INDEX_CLEARED, EtcdError
-from etcdpy.server.v2.store.event import Event
+from etcdpy.server.v2.store.event import Account, Event
 
 Slot: TypeAlias = Event | None
 
@@ -29,10 +30,33 @@ is further behind encodes it again."""
 class EventHistory:
     def __init__(self, capacity: int, quirks: bool = False) -> None:
         self.last_index = 0
-        self._slots: deque[Slot] = deque(maxlen=capacity)
+        self._slots: deque[Slot] = deque()
         self._quirks = quirks
         self._capacity = capacity
         self._value_bytes = 0
+        self._account = Account()
+        self._max_bytes = sys.maxsize
+        self.dropped_early = 0  # the number of slots for which it had no memory
+
+    def empty_copy(self) -> EventHistory:
+        """A new history with the same limits."""
+        copy = EventHistory(self._capacity, self._quirks)
+        copy.limit_memory(self._max_bytes)
+        return copy
+
+    def limit_memory(self, max_bytes: int) -> None:
+        """Drops the oldest events that don't fit, now and later. The newest one always stays."""
+        self._max_bytes = max_bytes
+        while self._account.size > max_bytes and len(self._slots) > 1:
+            self._drop_oldest()
+            self.dropped_early += 1
+
+    def _drop_oldest(self) -> None:
+        event = self._slots.popleft()
+        if event is not None:
+            self._value_bytes -= event.value_bytes
+            self._account.size -= event.node_bytes + event.json_bytes
+            event.account = None
 
     @property
     def oldest_index(self) -> int:
@@ -43,12 +67,17 @@ class EventHistory:
         self.last_index += 1
         slots = self._slots
         if len(slots) == self._capacity:
-            self._value_bytes -= _value_bytes_of(slots[0])
-        self._value_bytes += _value_bytes_of(slot)
+            self._drop_oldest()
+        if slot is not None:
+            slot.count_in(self._account)
+            self._value_bytes += slot.value_bytes
         slots.append(slot)
         older = slots[-ENCODED_EVENTS - 1] if len(slots) > ENCODED_EVENTS else None
         if older is not None:
             older.rendered = older.chunked = None
+            older.count_json(-older.json_bytes)
+        if self._account.size > self._max_bytes:
+            self.limit_memory(self._max_bytes)
 
     def scan(self, path: str, recursive: bool, since: int) -> Iterator[Event]:
         """The events for a watch of `path`, beginning with the index `since`.
@@ -68,23 +97,21 @@ class EventHistory:
         """All slots, with the oldest first."""
         return iter(self._slots)
 
+    def memory_bytes(self) -> int:
+        """The memory of all events, with their JSON."""
+        return self._account.size
+
     def value_bytes(self) -> int:
-        """The size of all values. It is counted, because it is needed at each tick."""
+        """The size of all values in a snapshot. It is counted, because it is needed at each tick."""
         return self._value_bytes
 
     def load(self, slots: Iterable[Slot], last_index: int) -> None:
         """Replaces all slots. The last one belongs to `last_index`."""
         self._slots.clear()
-        self._slots.extend(slots)
-        self._value_bytes = sum([_value_bytes_of(slot) for slot in self._slots])
+        self._value_bytes, self._account = 0, Account()
+        for slot in slots:
+            self.append(slot)
         self.last_index = last_index
-
-
-def _value_bytes_of(slot: Slot) -> int:
-    if slot is None:
-        return 0
-    previous = slot.prev_node
-    return len(slot.node.value or "") + (0 if previous is None else len(previous.value or ""))
 
 
 def _matches(event: Event, path: str, recursive: bool) -> bool:

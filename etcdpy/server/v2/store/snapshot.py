@@ -37,10 +37,11 @@ from etcdpy.server.snapshot_rows import (
     unpacked,
 )
 from etcdpy.server.v2.store.event import Event, NodeView
-from etcdpy.server.v2.store.event_history import Slot
+from etcdpy.server.v2.store.event_history import EventHistory, Slot
 from etcdpy.server.v2.store.frozen import FrozenTree
 from etcdpy.server.v2.store.key_node import Directory, File, Node
-from etcdpy.server.v2.store.store import NODE_BYTES, Store, deadline_bytes, text_bytes
+from etcdpy.server.v2.store.store import NODE_BYTES, Store, deadline_bytes, unsaved_bytes
+from etcdpy.server.v2.store.text_size import text_bytes
 from etcdpy.server.v2.store.ttl_heap import Deadline
 
 FORMAT: Final = "etcdpy store"
@@ -66,13 +67,14 @@ def load(store: Store, pieces: Iterable[bytes | memoryview], restore_auth: Calla
     unchanged. `restore_auth` gets `auth` before watchers get the events that they missed, which they may have lost the
     permission for."""
     with collector_off():
-        loaded = _Loaded(unpacked(pieces))
+        loaded = _Loaded(unpacked(pieces), store.history.empty_copy())
     header = loaded.header
     if restore_auth is not None:
         restore_auth(header.get("auth"))
     store.restore(
         header["index"],
         loaded.bytes,
+        loaded.unsaved_bytes,
         loaded.root,
         loaded.deadlines,
         loaded.slots,
@@ -127,18 +129,20 @@ def _event_rows(slots: Iterable[Slot]) -> Iterator[Any]:
 class _Loaded:
     """Creates the state from the values of the stream."""
 
-    def __init__(self, values: Iterator[Any]) -> None:
+    def __init__(self, values: Iterator[Any], history: EventHistory) -> None:
+        """The events pass through `history`, because their sender may have had room for more."""
         self.header = _checked_header(next(values, None))
-        self.bytes = 0
+        self.bytes = self.unsaved_bytes = 0
         self.root = Directory(0, 0, None)
         self.deadlines: list[Deadline] = []
-        self.slots: list[Slot] = []
         expect("nodes", values)
         nodes = self._take_nodes(values)
         self.deadlines.extend(rows_until("events", values))
         self.bytes += sum(deadline_bytes(deadline[2]) for deadline in self.deadlines)
-        self.slots.extend(map(_slot, rows_until("end", values)))
-        found = (nodes, len(self.deadlines), len(self.slots))
+        for row in rows_until("end", values):
+            history.append(_slot(row))
+        self.slots = list(history.slots())
+        found = (nodes, len(self.deadlines), history.last_index)
         if next(values, None) != found:
             raise SnapshotFormatError(f"the store snapshot has {found} rows, but its end has other numbers")
         if next(values, None) is not None:  # this also reads the checksum at the end of the file
@@ -160,6 +164,7 @@ class _Loaded:
                 size += text_bytes(value)
             directories[number].children[name] = node
             size += text_bytes(name)
+            self.unsaved_bytes += unsaved_bytes(node)
             count += 1
         self.bytes = count * NODE_BYTES + size
         return count

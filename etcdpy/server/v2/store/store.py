@@ -14,7 +14,6 @@ Paths are normalised (see `etcdpy.server.v2.commands`). Operations raise `EtcdEr
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterable
 from typing import Final
 
@@ -34,6 +33,7 @@ from etcdpy.server.v2.store.frozen import FrozenTree
 from etcdpy.server.v2.store.key_node import Directory, File, Node
 from etcdpy.server.v2.store.listing import Listing, fits
 from etcdpy.server.v2.store.stats import StoreStats
+from etcdpy.server.v2.store.text_size import saved_bytes, text_bytes, width
 from etcdpy.server.v2.store.ttl_heap import LAST_NS, Deadline, TtlHeap
 from etcdpy.server.v2.store.watcher import Watcher
 from etcdpy.server.v2.store.watcher_hub import WatcherHub
@@ -71,6 +71,7 @@ class Store:
     def __init__(self, quirks: bool = False, history_capacity: int = HISTORY_CAPACITY) -> None:
         self.index = 0
         self.bytes = 0  # the approximate memory for all nodes
+        self.unsaved_bytes = 0  # the sum of their `unsaved_bytes`
         self.root = Directory(0, 0, None)
         self.history = EventHistory(history_capacity, quirks)
         self.hub = WatcherHub(quirks)
@@ -262,6 +263,7 @@ class Store:
         self,
         index: int,
         bytes: int,
+        unsaved: int,
         root: Directory,
         deadlines: Iterable[Deadline],
         slots: Iterable[Slot],
@@ -272,7 +274,7 @@ class Store:
         them."""
         previous_index = self.index
         self.index = index
-        self.bytes = bytes
+        self.bytes, self.unsaved_bytes = bytes, unsaved
         self.root = root
         self.deadlines.load(deadlines)
         self.history.load(slots, index)
@@ -416,6 +418,7 @@ class Store:
         )
         if replaced is not None and replaced.expiration_ns is not None:
             self.bytes -= deadline_bytes(path)
+        self.unsaved_bytes += unsaved_bytes(node) - (0 if replaced is None else unsaved_bytes(replaced))
         self._keep_entry(parent, name)
         parent.children[name] = node
         return node.view(path, now_ns)
@@ -427,6 +430,7 @@ class Store:
         prev_view = node.view(path, now_ns)
         self._keep_node(node)
         self.index += 1
+        self.unsaved_bytes -= unsaved_bytes(node)
         if isinstance(node, File):
             self.bytes += text_bytes(value) - text_bytes(node.value)
             node.value = value
@@ -434,6 +438,7 @@ class Store:
         if (ttl_ns is None) != (node.expiration_ns is None):
             self.bytes += -deadline_bytes(path) if ttl_ns is None else deadline_bytes(path)
         node.expiration_ns = _expiration(ttl_ns, now_ns)
+        self.unsaved_bytes += unsaved_bytes(node)
         if node.expiration_ns is not None:
             self.deadlines.push((node.expiration_ns, node.created_index, path))
         view = node.view(path, now_ns)
@@ -449,7 +454,9 @@ class Store:
         assert isinstance(parent, Directory)
         self._keep_entry(parent, name)
         del parent.children[name]
-        self.bytes -= _bytes_of(parent_path, name, node)
+        size, unsaved = _bytes_of(parent_path, name, node)
+        self.bytes -= size
+        self.unsaved_bytes -= unsaved
         self.index += 1
         view = NodeView(path, None, prev_view.dir, self.index, node.created_index)
         return self._publish(Event(action, view, prev_view, self.index), removed=node)
@@ -476,25 +483,23 @@ def _expiration(ttl_ns: int | None, now_ns: int) -> int | None:
     return (now_ns + ttl_ns + 2**63) % 2**64 - 2**63
 
 
-def text_bytes(text: str) -> int:
-    """The memory for its characters."""
-    return len(text) if text.isascii() else len(text) * _width(text)
-
-
 def deadline_bytes(path: str) -> int:
     return DEADLINE_BYTES + text_bytes(path)
 
 
-def _width(text: str) -> int:
-    """Python gives each character of a text the 1, 2 or 4 bytes that its widest one needs."""
-    return 1 if text.isascii() else sys.getsizeof(text + "  ") - sys.getsizeof(text + " ")
+def unsaved_bytes(node: Node) -> int:
+    """How much less its value and its TTL need in a snapshot than in memory. It may be negative."""
+    size = 0 if node.expiration_ns is None else DEADLINE_BYTES
+    if isinstance(node, File) and not node.value.isascii():
+        size += text_bytes(node.value) - saved_bytes(node.value)
+    return size
 
 
 class PathSize:
     """Stands for a directory's path when nodes are counted. Whole paths would take quadratic time in a deep tree."""
 
     def __init__(self, path: str) -> None:
-        self._length, self._width = len(path), _width(path)
+        self._length, self._width = len(path), width(path)
 
     def below(self, name: str) -> PathSize:
         size = PathSize(name)
@@ -506,20 +511,21 @@ class PathSize:
         size = NODE_BYTES + text_bytes(name) + (text_bytes(node.value) if isinstance(node, File) else 0)
         if node.expiration_ns is None:
             return size
-        return size + DEADLINE_BYTES + (self._length + 1 + len(name)) * max(self._width, _width(name))
+        return size + DEADLINE_BYTES + (self._length + 1 + len(name)) * max(self._width, width(name))
 
 
-def _bytes_of(parent_path: str, name: str, node: Node) -> int:
-    """The memory for a node and everything below it."""
-    total = 0
+def _bytes_of(parent_path: str, name: str, node: Node) -> tuple[int, int]:
+    """The memory for a node and everything below it, and their `unsaved_bytes`."""
+    total = unsaved = 0
     pending = [(PathSize(parent_path), {name: node})]
     while pending:
         path, children = pending.pop()
         for name, node in children.items():
             total += path.child_bytes(name, node)
+            unsaved += unsaved_bytes(node)
             if isinstance(node, Directory):
                 pending.append((path.below(name), node.children))
-    return total
+    return total, unsaved
 
 
 def _value_of(node: Node) -> str:
