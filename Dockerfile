@@ -3,7 +3,7 @@
 #   docker build --tag etcdpy .                              a member, and the command `etcdpyctl`
 #   docker build --tag registrator --target registrator .    replaces gliderlabs/registrator
 #
-# "The images" in docs/registry-operations.md describes them, and how to build them without network.
+# "The images" in docs/reference/run/platforms.md describes them, and how to build them without network.
 
 # Any image with Python 3.11 or newer and its module `venv`.
 ARG BASE=python:3.12-slim-bookworm

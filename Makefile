@@ -1,7 +1,7 @@
 # Each target installs what it needs into .venv. `make check` writes nothing outside .venv.
 
 # Prefers the system's Python to the one on PATH, if it has venv and the C headers. Distributions build Python with
-# profile-guided optimisation, pyenv often does not, and then reads are a quarter slower (docs/performance.md).
+# profile-guided optimisation, pyenv often does not, and then reads are a quarter slower (docs/expect/performance.md).
 PYTHON ?= $(shell for python in /usr/bin/python3 python3; do $$python -c 'import ensurepip, os, sys, sysconfig; \
 	sys.exit(sys.version_info < (3, 11) or not os.path.exists(sysconfig.get_path("include") + "/Python.h"))' \
 	2>/dev/null && echo $$python && exit; done; echo python3)

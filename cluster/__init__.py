@@ -1,6 +1,6 @@
 """Runs a Raft member on a real machine: its log, snapshots, connections, membership and main loop.
 
-Begin with `open_member`. docs/raft.md is the guide.
+Begin with `open_member`. docs/use/raft.md is the guide.
 
 These are the public names. Each module is imported when one of its names is first used, because programs that need few
 of them, such as `etcdpyctl`, must start quickly.

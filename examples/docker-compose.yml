@@ -1,5 +1,5 @@
 # The service registry for hosts with Docker. Three of them run a member. Each host has this file, the folder `pki`, and a
-# file `.env` with its own NAME and ADDRESS. See "On several hosts" in docs/registry.md.
+# file `.env` with its own NAME and ADDRESS. See docs/services/by-hand.md.
 #
 #   NAME=infra1
 #   ADDRESS=10.0.0.1

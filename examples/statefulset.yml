@@ -3,7 +3,7 @@
 #   kubectl apply --filename examples/statefulset.yml
 #
 # Clients use http://etcd-client:2379. There are no users and no TLS, so every Pod can read and write: see
-# docs/security.md. A change of `replicas` alone doesn't change the cluster's members.
+# docs/run/security.md. A change of `replicas` alone doesn't change the cluster's members.
 
 # The members' own names. They must resolve before a member is ready, because that takes a majority.
 apiVersion: v1
@@ -91,7 +91,7 @@ spec:
             - --initial-cluster=etcd-0=http://etcd-0.etcd:2380,etcd-1=http://etcd-1.etcd:2380,etcd-2=http://etcd-2.etcd:2380
             - --initial-cluster-token=etcd.$(NAMESPACE)
             - --auto-compaction-retention=1h
-            - --quota-backend-bytes=600000000  # fits the memory and the volume: see "Sizing" in docs/install.md
+            - --quota-backend-bytes=600000000  # fits the memory and the volume: see docs/reference/run/sizing.md
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}

@@ -1,6 +1,6 @@
 """A client for etcdpy and for etcd's v2 API: `Client` for blocking code, `AsyncClient` for asyncio.
 
-docs/client.md shows how to use it. DESIGN.md describes its structure."""
+docs/use/client-v2.md shows how to use it. DESIGN.md describes its structure."""
 
 from __future__ import annotations
 

@@ -60,7 +60,7 @@ def _salvage(source: Layout) -> Salvage:
     if source.has_database and is_etcds(source):
         raise InvalidSnapshot(
             f"{source.data} is a data directory of etcd. Start etcdpy on it, or restore {source.database} with"
-            " --skip-hash-check (docs/migration.md)"
+            " --skip-hash-check (docs/run/migration.md)"
         )
     try:
         found = salvage(ReadOnlyDisk(), str(source.wal), str(source.snap), StateMachine(Store()).dump())

@@ -49,10 +49,10 @@ class Plan(NamedTuple):
 def refuse_etcd(data_dir: str, wal_dir: str | None, api: MembersApi) -> None:
     """Raises CannotRebuild if the files or the cluster are etcd's. Call it before the directory is opened."""
     if is_etcds(Layout.of(data_dir, wal_dir)):
-        raise CannotRebuild(f"{data_dir} has the files of etcd: see docs/migration.md for the move to etcdpy")
+        raise CannotRebuild(f"{data_dir} has the files of etcd: see docs/run/migration.md for the move to etcdpy")
     if api.is_etcd():
         raise CannotRebuild(
-            "the cluster runs etcd, not etcdpy, and can't have members of both: see docs/migration.md for the move"
+            "the cluster runs etcd, not etcdpy, and can't have members of both: see docs/run/migration.md for the move"
         )
 
 

@@ -1,7 +1,7 @@
 """Services that are found by name: `Registration` and `Discovery`, and for asyncio `AsyncRegistration` and
 `AsyncDiscovery`.
 
-docs/registry-programs.md shows how to use them. DESIGN.md describes the structure."""
+docs/services/programs.md shows how to use them. DESIGN.md describes the structure."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ BASE_MEMORY_BYTES: Final = 150_000_000
 MEMORY_PERCENT: Final = 300
 """A member may need `BASE_MEMORY_BYTES`, plus this share of its quota. Python has one heap for objects of up to 512
 bytes, and another for larger ones. Each may grow to 1.5 quotas, and can't lend its free memory to the other. Within
-each, `member/repacking.py` makes free memory usable again. See "Sizing" in docs/install.md."""
+each, `member/repacking.py` makes free memory usable again. See docs/reference/run/sizing.md."""
 
 
 class Quota:

@@ -1,7 +1,7 @@
 # Alerts for Prometheus. Those with etcd's names have the meaning of etcd's own rules (contrib/mixin), and those that begin
 # with `etcdpy` are for values that only etcdpy has. Each job with `etcd` in its name is one cluster.
 #
-# `critical` means that clients get errors, or will soon. "Monitoring" in docs/operations.md says what to do.
+# `critical` means that clients get errors, or will soon. docs/run/monitoring.md says what to do.
 
 groups:
   - name: etcd

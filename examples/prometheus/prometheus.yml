@@ -3,7 +3,7 @@
 #   prometheus --config.file=examples/prometheus/prometheus.yml --storage.tsdb.path=/tmp/prometheus
 #
 # For your own cluster, start each member with `--listen-metrics-urls http://ADDRESS:2381`, and list these addresses as
-# targets. Then you need neither `scheme` nor `tls_config`. See "Monitoring" in docs/operations.md.
+# targets. Then you need neither `scheme` nor `tls_config`. See docs/run/monitoring.md.
 
 global:
   scrape_interval: 15s

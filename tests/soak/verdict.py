@@ -60,7 +60,7 @@ WARM_SECONDS: Final = 600
 RESTARTED_ALLOWANCES: Final = 4
 """For the memory of a member that restarts: it depends on how much of its WAL the member has read at its start."""
 IDLE_AGENT_MEMORY: Final = 90 * MB
-"""An idle host without a member needs less, as docs/install.md says."""
+"""An idle host without a member needs less, as docs/reference/run/sizing.md says."""
 
 
 class Load(NamedTuple):
@@ -83,7 +83,7 @@ class Peaks(NamedTuple):
 
     @property
     def limit(self) -> float:
-        """The sizing table of docs/install.md."""
+        """The sizing table of docs/reference/run/sizing.md."""
         return 1.5 * self.db_size + 150 * MB
 
 

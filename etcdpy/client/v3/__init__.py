@@ -1,6 +1,6 @@
-"""A client for the v3 API of etcdpy and of etcd 3.4 to 3.6: `Client` for blocking code, `AsyncClient` for asyncio.
+"""A client for the v3 API of etcdpy and of etcd 3.4 to 3.7: `Client` for blocking code, `AsyncClient` for asyncio.
 
-docs/client.md shows how to use it. ../DESIGN.md describes its structure."""
+docs/use/client.md shows how to use it. ../DESIGN.md describes its structure."""
 
 from __future__ import annotations
 

@@ -37,7 +37,7 @@ PROGRESS_SECONDS: Final = 2.0
 
 _BY_SNAPSHOT: Final = (
     "A cluster can't have members of both etcd and etcdpy. Save a snapshot with `etcdctl snapshot save`, and run"
-    " `etcdpyctl snapshot restore` on each machine (docs/migration.md). Or, to go on with this member alone, add"
+    " `etcdpyctl snapshot restore` on each machine (docs/run/migration.md). Or, to go on with this member alone, add"
     " --force-new-cluster"
 )
 

@@ -131,7 +131,7 @@ def _recovery_advice(config: Config, cause: BaseException | None) -> str:
     urls = ",".join(map(str, config.initial_advertise_peer_urls))
     words = [str(layout.data), *(["--source-wal-dir", str(layout.wal)] if config.wal_dir else []), "--skip-hash-check"]
     words += ["--name", config.name, "--initial-advertise-peer-urls", urls, "--data-dir", "NEW_DIR"]
-    salvage = f"run `etcdpyctl snapshot restore {shlex.join(words)}` (docs/etcdpyctl.md)"
+    salvage = f"run `etcdpyctl snapshot restore {shlex.join(words)}` (docs/reference/run/backups.md)"
     known = has_peers(RealDisk(), str(layout.snap))
     if len(config.initial_cluster) > 1 if known is None else known:
         return f"If the other members have a quorum, {REBUILD}. If this is the last copy of the data, {salvage}"

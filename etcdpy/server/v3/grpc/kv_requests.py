@@ -2,7 +2,7 @@
 
 The way through `codec.py` and `Fields` takes longer than all other work for such a request. This one understands what
 protobuf's encoders write: known fields, in the order of their numbers. For all else it raises `Unusual`, and the caller
-takes the general way. The tags are those of `schema/messages.py`, and the tests compare both ways.
+takes the general way. The tags are those of `base/protocol/messages.py`, and the tests compare both ways.
 """
 
 from __future__ import annotations

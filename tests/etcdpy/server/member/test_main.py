@@ -139,7 +139,7 @@ def test_other_threads_get_the_interpreter_within_a_slice_of_the_event_loop(monk
         (DataDirInUse("/data"), 2, "etcdpy: data directory /data is in use by another process"),
         (StorageFailed("/data/0.wal", 4096, "I/O error"), 1, 'reason="/data/0.wal: offset 4096: I/O error"'),
         (StorageFailed("/data/0.wal", 512, "bad\nrecord"), 1, 'reason="/data/0.wal: offset 512: bad\\nrecord"'),
-        (DataCorrupt("/data/0.wal", 512, "bad\nrecord"), 1, '--data-dir NEW_DIR` (docs/etcdpyctl.md)"'),
+        (DataCorrupt("/data/0.wal", 512, "bad\nrecord"), 1, '--data-dir NEW_DIR` (docs/reference/run/backups.md)"'),
         (DiskFull("/data/0.wal"), 1, 'reason="/data/0.wal: no space left on device"'),
         (ProgramTooOld("upgrade this member"), 1, 'reason="upgrade this member"'),
         (OSError(98, "Address already in use"), 1, 'reason="[Errno 98] Address already in use"'),
