@@ -201,6 +201,12 @@ class ClusterNode:
         return self._proposals.failed
 
     @property
+    def client_proposals_failed(self) -> int:
+        """The part of `proposals_failed` that was proposed with a `client`. A server may prefer its own count of
+        these, because a write that succeeds here may be too late for its client."""
+        return self._proposals.failed_of_clients
+
+    @property
     def slow_read_indexes(self) -> int:
         return self._reads.slow_rounds
 

@@ -81,8 +81,8 @@ class _Own:
 
 
 class Proposals:
-    """All unanswered writes of this member. `failed` counts those without a client that ended with an error. Whoever
-    serves a client counts its writes, because a write that succeeds here may be too late for the client."""
+    """All unanswered writes of this member. `failed` counts those that ended with an error, and `failed_of_clients`
+    those among them that had a client."""
 
     def __init__(
         self,
@@ -94,7 +94,7 @@ class Proposals:
         may use the same ids. Without a `window`, all commands are due at once."""
         self.window = window
         self._expected_seconds = expected_seconds
-        self.failed = 0
+        self.failed = self.failed_of_clients = 0
         self.last_id = first_id
         self._asked = CommandQueue()
         self._due: list[Proposal] = []
@@ -248,6 +248,7 @@ class Proposals:
         return old
 
     def _fail(self, waiters: Sequence[Done], error: ClusterError) -> None:
+        self.failed += len(waiters)
         for done in waiters:
-            self.failed += int(isinstance(done, _Own))
+            self.failed_of_clients += int(not isinstance(done, _Own))
             done(error)

@@ -201,3 +201,10 @@ def test_a_lost_write_does_not_displace_a_postponed_one() -> None:
 def test_many_small_commands_fill_several_proposals() -> None:
     proposals, _ = asked(*[bytes(MAX_BATCH_BYTES // 4)] * 7)
     assert [len(commands(proposal)) for proposal in proposals.take_due()] == [3, 3, 1]
+
+
+def test_failures_count_with_and_without_a_client() -> None:
+    proposals, answers = asked("own")
+    proposals.ask("other", answers.append, 0.0, client="ann")
+    proposals.fail_all(Stopped())
+    assert (proposals.failed, proposals.failed_of_clients) == (2, 1)

@@ -49,6 +49,7 @@ class FakeNode:
         self.cluster_version = "0.4.0"
         self.time_ns = START_NS
         self.leader_changes = self.proposals_pending = self.proposals_failed = self.heartbeats_late = 0
+        self.client_proposals_failed = 0
         self.slow_read_indexes = self.failed_read_indexes = 0
         self.lead_elected_at = 0.0
         self.failure: Exception | None = None

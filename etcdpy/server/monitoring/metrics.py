@@ -57,7 +57,7 @@ class MemberMetrics(Collector):
         yield CounterMetricFamily(
             "etcd_server_proposals_failed",
             "Writes that got no result: they timed out, or their client gave up first.",
-            node.proposals_failed + self._sources.failed_writes(),
+            node.proposals_failed - node.client_proposals_failed + self._sources.failed_writes(),
         )
         yield CounterMetricFamily(
             "etcd_server_leader_changes_seen", "Times that this member has seen a new leader.", node.leader_changes
