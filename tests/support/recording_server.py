@@ -110,6 +110,9 @@ class _Transport(asyncio.Transport):
     def resume_reading(self):
         self._is_reading = True
 
+    def get_write_buffer_size(self) -> int:
+        return 0
+
     def is_closing(self):
         return self._is_closing
 

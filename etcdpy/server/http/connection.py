@@ -110,6 +110,8 @@ class Connection:
 
     def resume_writing(self) -> None:
         self.output.resume()
+        if self._is_closing:
+            self._limit_closing()
 
     def eof_received(self) -> bool:
         """The client sends no more, but may wait for responses. Then the connection is closed after the last one."""
@@ -472,6 +474,12 @@ class Connection:
         self._is_closing = True
         self._port.batch.flush()
         self.link.transport.close()
+        self._limit_closing()
+
+    def _limit_closing(self) -> None:
+        """A transport keeps its socket until its last byte is sent, and reports no backlog that is small."""
+        if self.link.transport.get_write_buffer_size():
+            self.output.pause(self.work)
 
     def abort(self) -> None:
         self._is_closing = True

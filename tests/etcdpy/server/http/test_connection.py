@@ -624,3 +624,20 @@ def test_the_headers_that_ask_for_a_websocket_are_lists(headers: str, status: in
         assert (await api.ask("GET", "/v3/watch", headers=f"{key}{headers}\r\n")).status == status
 
     run(scenario)
+
+
+@pytest.mark.parametrize("reads_a_little", [False, True])
+def test_a_closed_connection_ends_if_its_last_bytes_are_never_read(reads_a_little: bool) -> None:
+    async def scenario() -> None:
+        connection, transport = server_of(read_body)(), open_transport()
+        transport.get_write_buffer_size = lambda: 1000
+        connection.connection_made(transport)
+        connection.close()
+        if reads_a_little:
+            connection.resume_writing()
+        await asyncio.sleep(memory.STALL_SECONDS / 2)
+        assert not transport.abort.called
+        await asyncio.sleep(memory.STALL_SECONDS)
+        assert transport.abort.called
+
+    in_simulated_time(scenario())
