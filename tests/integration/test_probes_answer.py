@@ -15,6 +15,7 @@ import pytest
 from etcdpy.testing.cluster import PROGRAM
 from tests.support.cluster import HOST, Cluster, clean_environment, client_context, eventually, reserved_ports
 from tests.support.etcd_data import Api
+from tests.support.metrics import scrape, total
 
 
 def connect(port, ca=None):
@@ -87,6 +88,20 @@ def test_only_changes_wait_for_a_blocked_audit_log(tmp_path):
         api.do("kv/put", key=b"e")
         keys = [json.loads(line)["key"] for line in (text + pipe.read()).splitlines() if line]
         assert sorted(keys) == ["/a", "/v2/auth/roles/b", "4", "c", "e"]
+
+
+def test_a_client_that_gives_up_on_the_audit_log_counts_as_a_failure(tmp_path):
+    with (
+        full_pipe(tmp_path / "audit") as pipe,
+        Cluster(1, tls=True, flags=[f"--audit-log={tmp_path / 'audit'}"]) as cluster,
+    ):
+        [member] = cluster.members
+        for request in (("PUT", "/v2/keys/a"), ("POST", "/v3/kv/put", '{"key": "YQ=="}')):
+            with pytest.raises(TimeoutError):
+                member.request(*request, seconds=0.5)
+        assert probe(member.port, "/livez", cluster.ca) == 200
+        pipe.read()
+        eventually(lambda: total(scrape(member), "etcd_server_proposals_failed_total") == 2, "both failures", 5)
 
 
 def test_a_member_starts_and_stops_while_its_audit_log_has_no_reader(tmp_path):

@@ -315,15 +315,17 @@ def _reply_when_written(audit: AuditLog, work: Work, reply: Reply, response: Res
     """A client that leaves while its response waits for the audit log has got no result, and is counted so."""
     tally = work.tally
     if type(tally) is RequestTally:
-        reply = partial(_reply_with_status, tally, tally.error_status, reply)
+        reply = partial(_reply_with_status, tally, tally.error_status, time.monotonic(), work, reply)
         tally.error_status = NO_RESULT
     audit.when_written(partial(reply, response))
 
 
 def _reply_with_status(
-    tally: RequestTally, status: int, reply: Reply, response: Response | LargeResponse | Watch
+    tally: RequestTally, status: int, since: float, work: Work, reply: Reply, response: Response | LargeResponse | Watch
 ) -> None:
-    tally.error_status = status
+    tally.seconds += time.monotonic() - since
+    if tally.seconds <= PATIENCE_SECONDS or not work.share.has_hung_up:
+        tally.error_status = status
     reply(response)
 
 
