@@ -8,6 +8,9 @@ import os
 import select
 from pathlib import Path
 
+MAX_KEPT_BYTES = 16 << 20
+"""Lines whose write has failed are kept up to this size. Later ones are lost."""
+
 
 class AuditFile:
     """Only the owner can read the file. Other programs may rename or remove it, and then there is a new one."""
@@ -16,7 +19,9 @@ class AuditFile:
         """Raises OSError. Doesn't wait for the reader of a FIFO: the first write does."""
         self.path = os.path.abspath(path)
         self._descriptor: int | None = None
-        self._rest_of_line = b""  # after a write that failed in the middle of a line
+        self.unwritten = bytearray()  # whole lines
+        self.lost_lines = 0
+        self._begun_bytes = 0  # so much of the first line is in the file
         try:
             os.set_blocking(self._open(os.O_NONBLOCK), True)
         except OSError as error:
@@ -24,17 +29,29 @@ class AuditFile:
                 raise
 
     def write(self, lines: bytes) -> None:
-        """Raises OSError. Writes whole lines of at most PIPE_BUF bytes at a time, because a pipe would mix a longer
-        write with those of others, such as the member's log."""
-        descriptor = self._current()
-        data, start = self._rest_of_line + lines, 0
-        while start < len(data):
-            last = max(data.rfind(b"\n", start, start + select.PIPE_BUF), data.index(b"\n", start))
-            start += os.write(descriptor, data[start : last + 1])
-            self._rest_of_line = data[start : data.index(b"\n", start - 1) + 1]
+        """Raises OSError. Then the next call writes the rest first."""
+        self.unwritten += lines
+        try:
+            self._write_to(self._current())
+        except OSError:
+            end = self.unwritten.rfind(b"\n", 0, MAX_KEPT_BYTES) + 1 or self.unwritten.find(b"\n") + 1
+            self.lost_lines += self.unwritten.count(b"\n", end)
+            del self.unwritten[end:]
+            raise
+
+    def _write_to(self, descriptor: int) -> None:
+        """Writes whole lines of at most PIPE_BUF bytes at a time, because a pipe would mix a longer write with those
+        of others, such as the member's log."""
+        data = self.unwritten
+        while data:
+            last = max(data.rfind(b"\n", 0, select.PIPE_BUF), data.index(b"\n"))
+            written = self._begun_bytes + os.write(descriptor, data[self._begun_bytes : last + 1])
+            whole = data.rfind(b"\n", 0, written) + 1
+            del data[:whole]
+            self._begun_bytes = written - whole
 
     def close(self) -> None:
-        descriptor, self._descriptor, self._rest_of_line = self._descriptor, None, b""
+        descriptor, self._descriptor, self._begun_bytes = self._descriptor, None, 0
         if descriptor is not None:
             with contextlib.suppress(OSError):
                 os.close(descriptor)

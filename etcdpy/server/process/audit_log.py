@@ -7,6 +7,8 @@ are executed. So the queue is bounded, and no line is dropped. An API takes thre
     if audit.refuses_change(): respond with BLOCKED
     execute the change, and call audit.add(...)
     audit.when_written(respond)
+
+A write that fails, as on a full disk, stops no client. Its lines wait in memory, and the thread tries again.
 """
 
 from __future__ import annotations
@@ -33,6 +35,7 @@ WARNING_SECONDS: Final = 60.0
 BLOCKED_SECONDS: Final = 2.0
 MAX_QUEUED_BYTES: Final = 64 << 20
 CLOSE_SECONDS: Final = 0.5
+RETRY_SECONDS = 1.0
 
 REFUSED: Final = "refused"
 BLOCKED: Final = "too many requests wait for the audit log: nothing was changed"
@@ -119,15 +122,28 @@ class AuditLog:
     def _write_batches(self) -> None:
         """Runs in the thread. The last batch comes without an event loop."""
         while True:
-            batch, loop = self._batches.get()
             try:
-                if batch.lines:
-                    self._file.write(bytes(batch.lines))
-            except OSError:
-                if self._warnings.passes():
-                    log.exception("a line is missing in the audit log")
+                batch, loop = self._batches.get(timeout=RETRY_SECONDS if self._file.unwritten else None)
+            except queue.Empty:
+                self._write(b"")
+                continue
+            self._write(bytes(batch.lines))
             if loop is None:
                 self._file.close()
                 return
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(self._end_batch, batch)
+
+    def _write(self, lines: bytes) -> None:
+        file = self._file
+        is_behind = bool(file.unwritten)
+        try:
+            if lines or is_behind:
+                file.write(lines)
+        except OSError:
+            if self._warnings.passes():
+                log.exception("a line is missing in the audit log")
+            return
+        if is_behind:
+            log.warning("the audit log has caught up", extra={"fields": {"lost_lines": file.lost_lines}})
+            file.lost_lines = 0

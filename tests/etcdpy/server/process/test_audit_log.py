@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import os
 import re
 import shutil
 from pathlib import Path
 
 import pytest
 
+from etcdpy.server.process import audit_file, audit_log
 from etcdpy.server.process.audit_log import AuditLog
 
 
@@ -28,7 +30,7 @@ def test_the_time_of_a_line_has_the_form_of_rfc_3339(tmp_path: Path) -> None:
     assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", json.loads((tmp_path / "audit").read_text())["time"])
 
 
-def test_a_removed_directory_costs_only_the_lines_until_it_is_back(
+def test_a_removed_directory_delays_the_lines_until_it_is_back(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     path = tmp_path / "logs" / "audit"
@@ -39,5 +41,22 @@ def test_a_removed_directory_costs_only_the_lines_until_it_is_back(
         asyncio.run(audit.written())
         path.parent.mkdir()
         audit.add("root", "1.1.1.1", "set", "/a", 2)
-    assert json.loads(path.read_text())["index"] == 2
-    assert caplog.messages == ["a line is missing in the audit log"]
+    assert [json.loads(line)["index"] for line in path.read_text().splitlines()] == [1, 2]
+    assert caplog.messages == ["a line is missing in the audit log", "the audit log has caught up"]
+
+
+def test_the_next_reader_of_a_pipe_gets_the_kept_lines_without_a_new_change(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(audit_log, "RETRY_SECONDS", 0.01)
+    monkeypatch.setattr(audit_file, "MAX_KEPT_BYTES", 300)
+    os.mkfifo(path := tmp_path / "audit")
+    first_reader = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+    with contextlib.closing(AuditLog(str(path))) as audit:
+        os.close(first_reader)
+        for index in range(4):
+            audit.add("root", "1.1.1.1", "set", "/a", index)
+            asyncio.run(audit.written())
+        with path.open() as reader:
+            assert [json.loads(reader.readline())["index"] for _ in range(2)] == [0, 1]
+    assert caplog.records[-1].__dict__["fields"] == {"lost_lines": 2}

@@ -116,7 +116,7 @@ def test_clients_are_served_while_a_rotated_log_cannot_be_opened(
 
     asyncio.run(scenario())
     assert "a line is missing in the audit log" in caplog.text
-    assert [change[2] for change in changes(path)] == ["/b"]
+    assert [change[2] for change in changes(path)] == ["/a", "/b"]
 
 
 def test_changes_of_roles_and_members_are_in_the_log_and_reads_are_not(tmp_path: Path) -> None:
