@@ -29,6 +29,8 @@ from etcdpy.server.process.system import send_progress
 
 RECORD_BYTES: Final = 16 << 10
 """The most data in a TLS record. So a read of this size leaves no decrypted data in OpenSSL."""
+MAX_OVERHEAD_BYTES: Final = 2 * RECORD_BYTES
+"""A read with more bytes than this beside its data has many tiny records or key updates, which are slow to decrypt."""
 LINGER_PERIODS: Final = 6
 """`close` waits for the client's end for `SHUTDOWN_SECONDS`. While data is unsent, it does so this many times."""
 _NO_PROTOCOL: Final = asyncio.Protocol()
@@ -62,30 +64,42 @@ class TlsLayer:
     # What the socket's transport calls.
 
     def data_received(self, encrypted: bytes) -> None:
-        incoming = self._incoming
-        incoming.write(encrypted)
         records: list[bytes] = []
-        has_close_notify = False
         try:
-            while incoming.pending:  # asking is much cheaper than the exception
-                record = self._decrypt(RECORD_BYTES)
-                if not record:
-                    has_close_notify = True
-                    break
-                records.append(record)
-        except ssl.SSLWantReadError:
-            pass  # OpenSSL keeps the beginning of the next record
-        except ssl.SSLZeroReturnError:  # takes the place of the empty record after our own close_notify
-            has_close_notify = True
+            is_open = self._decrypt_into(records, encrypted)
         except ssl.SSLError:
             self._refuse()
             return
         if self._outgoing.pending:
             self._send_reply_of_openssl()
-        if records and not self._is_closing:
-            self._protocol.data_received(b"".join(records))
-        if has_close_notify:
+        if (data := b"".join(records)) and not self._is_closing:
+            self._protocol.data_received(data)
+        if not is_open:
             self.eof_received()
+        elif len(encrypted) - len(data) > MAX_OVERHEAD_BYTES:
+            self._raw.pause_reading()  # or uvloop would read up to 32 times before it serves another socket
+            asyncio.get_running_loop().call_soon(self._read_on)
+
+    def _decrypt_into(self, records: list[bytes], encrypted: bytes) -> bool:
+        """Returns False after the client's close_notify. OpenSSL's buffer never shrinks, so it gets small pieces."""
+        incoming = self._incoming
+        for start in range(0, len(encrypted) or 1, RECORD_BYTES):  # without data, for what the handshake has left
+            incoming.write(encrypted[start : start + RECORD_BYTES])
+            try:
+                while incoming.pending:  # asking is much cheaper than the exception
+                    record = self._decrypt(RECORD_BYTES)
+                    if not record:
+                        return False
+                    records.append(record)
+            except ssl.SSLWantReadError:
+                pass  # OpenSSL keeps the beginning of the next record
+            except ssl.SSLZeroReturnError:  # takes the place of the empty record after our own close_notify
+                return False
+        return True
+
+    def _read_on(self) -> None:
+        if not self._has_all_input and (self._is_closing or not self._is_paused):
+            self._raw.resume_reading()
 
     def eof_received(self) -> bool:
         """The protocol learns it in the next iteration. So it can work on the last data first, as without TLS."""
@@ -100,8 +114,12 @@ class TlsLayer:
     def _report_eof(self) -> None:
         if not (self._has_reported_eof or self._is_paused or self.is_closing()):
             self._has_reported_eof = True
-            if not self._protocol.eof_received():
-                self.close()
+            try:
+                if not self._protocol.eof_received():
+                    self.close()
+            except Exception:  # the socket is no longer read, so nothing else would end it
+                self.abort()
+                raise
 
     def pause_writing(self) -> None:
         self._protocol.pause_writing()

@@ -148,3 +148,71 @@ def test_a_damaged_record_ends_the_connection(server):
         assert (port.events, REFUSALS["protocol"]) == ([b"request", "lost"], refusals + 1)
 
     run(server, scenario)
+
+
+@pytest.mark.parametrize("method", ["data_received", "eof_received"])
+def test_an_exception_of_the_protocol_ends_the_connection(server, method):
+    async def scenario(client, port):
+        asyncio.get_running_loop().set_exception_handler(lambda _, found: errors.append(type(found["exception"])))
+        await ask(client, port)
+        setattr(port, method, lambda *_: 1 / 0)
+        await client.send(await client.last_message(b"more") + client.close_notify())
+
+    errors = []
+    run(server, scenario)
+    assert errors == [ZeroDivisionError]
+
+
+def test_the_protocol_may_use_a_connection_that_the_client_has_reset(server):
+    async def scenario(client, port):
+        await ask(client, port)
+        client.reset()
+        for _ in range(3):
+            port.transport.write(bytes(FITS_THE_KERNEL))
+        for method in ("pause_reading", "resume_reading", "write_eof", "close", "abort"):
+            getattr(port.transport, method)()
+
+    run(server, scenario)
+
+
+@pytest.mark.parametrize("unsent", [0, FILLS_THE_KERNEL])
+def test_the_replies_of_openssl_do_not_pile_up(server, unsent):
+    async def scenario(client, port):
+        await ask(client, port)
+        port.transport.write(bytes(unsent))
+        port.transport._encrypt(b"stands for an alert")  # Python's client can't ask for a renegotiation
+        port.transport.data_received(b"")
+        assert port.transport.is_closing() == bool(unsent)
+        port.transport.abort()
+
+    run(server, scenario)
+
+
+def test_a_large_read_does_not_enlarge_the_buffer_of_openssl(server):
+    async def scenario(client, port):
+        await ask(client, port)
+        layer, decrypt, sizes = port.transport, port.transport._decrypt, []
+        layer._decrypt = lambda size: sizes.append(layer._incoming.pending) or decrypt(size)
+        layer.data_received(await client.last_message(bytes(200_000)) + client.close_notify())
+        layer._decrypt = decrypt
+        await until(lambda: port.events == [b"request", bytes(200_000), "eof"])
+        layer.close()
+        assert max(sizes) <= tls_layer.RECORD_BYTES
+
+    run(server, scenario)
+
+
+@pytest.mark.parametrize("protocol_pauses", [False, True])
+def test_other_clients_get_a_turn_after_a_read_of_tiny_records(server, protocol_pauses):
+    async def scenario(client, port):
+        await ask(client, port)
+        layer = port.transport
+        layer.data_received(b"".join([await client.last_message(b"x") for _ in range(2000)]))
+        assert not layer._raw.is_reading()
+        if protocol_pauses:
+            layer.pause_reading()
+        await asyncio.sleep(0)
+        assert layer._raw.is_reading() != protocol_pauses
+        layer.abort()
+
+    run(server, scenario)
