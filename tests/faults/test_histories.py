@@ -263,7 +263,7 @@ def test_a_follower_of_an_earlier_release_is_noticed_without_a_common_lock(clust
 
 
 def copy_by_the_manual(folder):
-    command = Page("docs/etcdpyctl.md", "Continuous backups").example("rclone")
+    command = Page("docs/reference/run/backups.md", "Continuous backups").example("rclone")
     command = command.replace("rclone", f"{program('rclone')} --config= --retries=1")
     command = command.replace("/var/lib/etcdpy-archive", str(folder)).replace("remote:", f"{folder.parent}/")
     subprocess.run(["sh", "-c", command], check=True)
@@ -297,7 +297,7 @@ def test_the_manuals_copy_outlives_a_host_that_returns_empty(cluster, tmp_path):
 
 def test_the_manuals_slow_copy_under_writes_is_whole(cluster, tmp_path):
     """Each copy outlasts several log files."""
-    command = Page("docs/etcdpyctl.md", "Continuous backups").example("rclone")
+    command = Page("docs/reference/run/backups.md", "Continuous backups").example("rclone")
     command = command.replace("rclone", f"{program('rclone')} --config= --bwlimit=1M")
     with Follow(cluster.endpoints, tmp_path, "--keep=2s") as follow:
         command = command.replace("/var/lib/etcdpy-archive", str(follow.folder)).replace("remote:", f"{tmp_path}/")
@@ -350,7 +350,7 @@ def test_the_manuals_restores_work_on_a_mount_point(cluster, tmp_path):
         }
         follow.catch_up()
     lose_disks(cluster)
-    first, second = re.findall(r"```sh\n([^`]*token after-the-[^`]*)```", (ROOT / "docs/operations.md").read_text())
+    first, second = re.findall(r"```sh\n([^`]*token after-the-[^`]*)```", (ROOT / "docs/run/by-hand.md").read_text())
     with loop_disks([member.data_dir], 64):
         for command in (first, second):
             for old, new in words.items():

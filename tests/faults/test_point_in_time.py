@@ -80,7 +80,9 @@ def test_a_deleted_prefix_comes_back_after_a_failover_and_the_loss_of_all_disks(
     """With the commands of the runbook."""
 
     def documented(verb, **words):
-        example = Page("docs/operations.md", "Undo a mistake").example(f"snapshot {verb}").replace("\\\n", "")
+        restoring = Page("docs/run/by-hand.md", "A cluster from a continuous backup")
+        page = restoring if verb == "restore" else Page("docs/run/backups.md", "Undo a mistake")
+        example = page.example(f"snapshot {verb}").replace("\\\n", "")
         line = re.search(f"etcdpyctl (snapshot {verb} [^&\n]*)", example)[1]
         for old, new in {"/var/lib/etcdpy-archive": follow.folder, **words}.items():
             line = line.replace(old, str(new))

@@ -21,7 +21,7 @@ from tests.support.cluster import HOST, Cluster, eventually, reserved_ports
 from tests.support.documentation import ROOT, examples
 
 EXAMPLES = ROOT / "examples"
-PAGE = "docs/operations.md"
+PAGE = "docs/run/monitoring.md"
 ALERTS = EXAMPLES / "prometheus" / "alerts.yml"
 
 needs_prometheus = pytest.mark.skipif(not shutil.which("promtool"), reason="needs Debian's package prometheus")
@@ -44,7 +44,7 @@ class Prometheus(Process):
         ]
         (directory / "prometheus.yml").write_text(yaml.safe_dump(config))
         (directory / "alerts.yml").write_text(re.sub(r"\bfor: \d+m", "for: 0s", ALERTS.read_text()))
-        (example,) = examples(PAGE, "sh", chapter="Monitoring")
+        (example,) = examples(PAGE, "sh", chapter="Prometheus")
         example = example.replace("/tmp/prometheus", "DATA").replace("examples/prometheus", str(directory))
         self.command = [*example.replace("DATA", f"{directory}/data").split(), f"--web.listen-address={HOST}:{port}"]
 
