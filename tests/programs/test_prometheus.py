@@ -186,7 +186,7 @@ def test_promtool_accepts_the_files() -> None:
 
 
 def test_the_documentation_names_all_alerts_and_only_real_metrics(cluster: Cluster) -> None:
-    chapter = (ROOT / PAGE).read_text().partition("\n## Monitoring\n")[2].partition("\n## ")[0]
+    chapter = (ROOT / PAGE).read_text().partition("\n## Prometheus\n")[2].partition("\n## ")[0]
     documented = set(re.findall(r"`(etcd[a-z_]*_[a-z_]+|process_[a-z_]+)`", chapter))
     shown = set(re.findall(r"^# TYPE (\S+)", cluster.leader.request("GET", "/metrics").body.decode(), re.MULTILINE))
     assert documented
