@@ -100,7 +100,7 @@ def test_slow_requests_have_one_line_with_method_and_size(name, request_, expect
         await call(cluster.members[0], name, request_)
         await call(cluster.members[0], "Put", {"key": b"b"})
 
-    monkeypatch.setattr("etcdpy.server.v3.rpc.dispatch.SLOW_SECONDS", -1)
+    monkeypatch.setattr("etcdpy.server.v3.rpc.counters.SLOW_SECONDS", -1)
     in_process.run(tmp_path, scenario, size=1, bcrypt_cost=4)
     (fields,) = logged("v3 request took too long")
     assert fields.pop("method").endswith(f"/{name}")

@@ -131,7 +131,8 @@ def test_every_compiled_module_is_one_that_the_server_imports(imported: set[str]
 @pytest.mark.parametrize("folder", ["raft", "etcdpy/server/v2/store"])
 def test_folders_that_are_compiled_as_a_whole(folder: str, imported: set[str]) -> None:
     compiled = {file for file in hot_files() if Path(file).parent == Path(folder)}
-    assert compiled == {file for file in imported if Path(file).parent == Path(folder)} - {f"{folder}/__init__.py"}
+    plain = {f"{folder}/__init__.py", f"{folder}/repack.py"}  # repacking is rare work in the background
+    assert compiled == {file for file in imported if Path(file).parent == Path(folder)} - plain
 
 
 def test_no_plain_class_derives_from_a_compiled_one(imported: set[str]) -> None:
