@@ -128,7 +128,7 @@ def test_the_fast_lane_answers_the_usual_requests_of_both_apis_itself(request_: 
     async def scenario() -> None:
         node, peers = FakeNode(Store()), Peers(TransportStats(), lambda handler: handler, Mock())
         port = open_ports(Config(), ClusterService(node, lambda: 1.0), node.state, peers, Sources()).clients
-        transport = Mock(asyncio.Transport, get_extra_info={}.get, is_closing=lambda: False)
+        transport = Mock(asyncio.Transport, get_extra_info={}.get, is_closing=lambda: False, get_write_buffer_size=int)
         protocol = cast(asyncio.Protocol, port.protocol())
         protocol.connection_made(transport)
         protocol.data_received(request_)
