@@ -56,7 +56,7 @@ def test_the_members_come_from_the_database_and_the_entries_after_it():
         database.write_bytes(before_the_log)
         assert "the database ends at index" in refusal(member)
 
-        database.write_bytes(with_learner)
+        database.write_bytes(with_learner.replace(b"storageVersion", b"storageUnknown"))  # etcd may write it late
         start_etcdpy(member)
         api = Api(member)
         assert (everything(api, compacted), identity(api)) == expected

@@ -25,7 +25,6 @@ log = logging.getLogger(logger_name(__name__))
 _NORMAL, _CONF_CHANGE = 0, 1
 _APPLIED_INDEX: Final = b"consistent_index"
 _SINCE_3_5: Final = (b"term", b"confState")
-_SINCE_3_6: Final = b"storageVersion"
 _NEEDS_SNAP_FILE: Final = "no valid .snap file fits the log, and etcd before 3.6 has its v2 keys and its members there"
 
 
@@ -61,9 +60,17 @@ def _first_members(found: Log, v2: V2Store, layout: Layout) -> tuple[Membership,
         return saved_members(found.cluster_id, v2), found.snapshot.last_index
     with _database(layout, found.snapshot).open("rb") as opened:
         file = SnapshotFile(opened, lambda *_: None)
-        if _SINCE_3_6 not in dict(file.items(buckets.META)):
+        if not _is_of_3_6_or_later(file):
             raise DamagedFile(_NEEDS_SNAP_FILE)
         return members_in_database(found.cluster_id, found.member_id, file), _applied_index(file)
+
+
+def _is_of_3_6_or_later(file: SnapshotFile) -> bool:
+    """etcd writes its storage version up to 4 s after the cluster's version."""
+    if b"storageVersion" in dict(file.items(buckets.META)):
+        return True
+    version = dict(file.items(b"cluster")).get(b"clusterVersion", b"0.0")
+    return tuple(map(int, version.split(b".")[:2])) >= (3, 6)
 
 
 def load(
