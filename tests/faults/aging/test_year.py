@@ -24,6 +24,7 @@ WARM_UP_DAYS = 3
 """Then each member has served each kind of request."""
 
 SMALL_LIMITS = {
+    "cluster.members.term_starts.KEPT": 4,
     "etcdpy.server.http.direct.MAX_REMEMBERED": 2,
     "etcdpy.server.login.rate_limit.MAX_BUCKETS": 2,
     "etcdpy.server.login.verifier.MAX_REMEMBERED": 2,
