@@ -25,9 +25,15 @@ def say(text: str, stream: str = "stderr") -> None:
     _handler(stream).add_line(text)
 
 
-@cache
 def _handler(stream: str) -> ThreadHandler:
-    handler = ThreadHandler(STREAMS[stream])
-    if context := click.get_current_context(silent=True):  # so that the command's error is its last line
-        context.call_on_close(handler.wait_until_written)
+    """The running command waits for it at its end, so that the command's error is its last line."""
+    handler = _shared_handler(stream)
+    context, key = click.get_current_context(silent=True), f"{__name__}.{stream}"
+    if context and key not in context.meta:
+        context.meta[key] = context.call_on_close(handler.wait_until_written)
     return handler
+
+
+@cache
+def _shared_handler(stream: str) -> ThreadHandler:
+    return ThreadHandler(STREAMS[stream])
