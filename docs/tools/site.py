@@ -84,6 +84,11 @@ def _with_links_to_pages(text: str, page: Path, root: Path) -> tuple[str, list[P
     return (text if is_source_file else _CODE_OR_LINK.sub(redirect, text)), targets
 
 
+def _extend_search(site: Path) -> None:
+    (worker,) = site.glob("assets/javascripts/workers/search.*.js")
+    worker.write_bytes(worker.read_bytes() + b"\n" + Path(__file__).with_name("search.js").read_bytes())
+
+
 def main() -> None:
     project = ROOT / "build" / "docs"
     shutil.rmtree(project, ignore_errors=True)
@@ -95,6 +100,7 @@ def main() -> None:
         shutil.copy(Path(__file__).with_name(name), place)
     if code := subprocess.run([sys.executable, "-m", "zensical", "build", "--strict"], cwd=project).returncode:
         sys.exit(code)
+    _extend_search(project / "site")
     print("To read the site at http://127.0.0.1:8000, run: python3 -m http.server -b 127.0.0.1 -d build/docs/site")
 
 
