@@ -6,7 +6,7 @@ import socket
 import sys
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from urllib.request import urlopen
+from urllib.request import ProxyHandler, build_opener
 
 GREETING = "hello from"
 
@@ -28,7 +28,7 @@ def serve(port: int, page: Callable[[int], str]) -> None:
 
 def fetch(url: str) -> str:
     try:
-        with urlopen(url, timeout=2) as response:
+        with build_opener(ProxyHandler({})).open(url, timeout=2) as response:  # `http_proxy` can't reach our servers
             return str(response.read().decode())
     except OSError as error:
         return f"{url}: {error}\n"
