@@ -209,7 +209,7 @@ docs: .venv/docs/ready
 
 # Its own environment, because nothing else needs these packages.
 .venv/docs/ready: requirements-docs.txt
-	test -x $(@D)/bin/python || $(PYTHON) -m venv $(@D)
+	test -x $(@D)/bin/pip || $(PYTHON) -m venv $(@D)
 	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --require-hashes --no-deps -r $<
 	@touch $@
 
@@ -321,11 +321,23 @@ pki/issued: pki/ca.pem
 
 # The packages for `make run`, and the setuptools version that installs the checkout itself. Without bytecode for all of
 # their modules, the first start is a quarter faster: Python compiles only those that it imports.
+# It looks for pip, because `venv` leaves a Python without it if python3-venv is missing, or after Ctrl-C.
 .venv/ready: requirements-run.txt pyproject.toml
-	test -x $(BIN)/python || $(PYTHON) -m venv .venv
+	test -x $(BIN)/pip || $(PYTHON) -m venv .venv
 	$(BIN)/python -m tools.packages requirements-run.txt
 	ETCDPY_COMPILE=0 $(PIP_INSTALL) --no-build-isolation --no-deps -e .
-	@touch $@
+	@(cd .venv && pwd -P) >$@
+
+# The scripts in .venv have absolute paths. They fail in a moved checkout, and run the original's code in a copied one.
+INSTALLED_IN := $(shell cat .venv/ready 2>/dev/null)
+ifneq ($(INSTALLED_IN),)
+ifneq ($(INSTALLED_IN),$(realpath .venv))
+.PHONY: moved
+.venv/ready: moved
+moved:
+	$(error This checkout was moved or copied, but .venv works only as $(INSTALLED_IN). Run `make clean`, which keeps data and pki)
+endif
+endif
 
 # The tools for compiling and for wheels. `make run` installs them in the background, after its members have started.
 .venv/ready-build: .venv/ready requirements.txt
