@@ -27,7 +27,7 @@
 
   // The terms of each message that the troubleshooting page lists in this section. `…` stands for a variable part.
   function messagesOf({ location, text }) {
-    const block = location.includes("/troubleshooting.html") && text.match(/^<pre>.*?<\/pre>/s);
+    const block = location.includes("/troubleshooting.html") && text.match(/^(<pre>.*?<\/pre>\s*)+/s);
     return block ? withoutMarkup(block[0]).trim().split("\n").map((line) => line.split("…").flatMap(termsOf)) : [];
   }
 

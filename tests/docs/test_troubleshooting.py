@@ -1,4 +1,7 @@
-"""The messages in docs/troubleshooting.md are those of the code, so a user who searches for one finds its cure."""
+"""The messages in docs/troubleshooting.md are those of the code, so a user who searches for one finds its cure.
+
+They are in `text` blocks. Those of other programs, such as pip, make and etcdctl, are in `console` blocks.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +38,7 @@ def has(texts: str, message: str) -> bool:
 
 
 def test_the_code_has_each_message() -> None:
-    files = [file for package in ("etcdpy", "cluster") for file in (ROOT / package).rglob("*.py")]
+    files = [file for package in ("etcdpy", "cluster", "examples") for file in (ROOT / package).rglob("*.py")]
     files.append(ROOT / "setup.py")
     texts = "\n".join(text for file in files for text in texts_in(ast.parse(file.read_bytes())))
     messages = "".join(examples("docs/troubleshooting.md", "text")).splitlines()
