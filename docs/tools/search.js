@@ -25,10 +25,11 @@
     return counts;
   }
 
-  // The terms of each message that the troubleshooting page lists in this section. `…` stands for a variable part.
-  function messagesOf({ location, text }) {
+  // The terms of each message that the troubleshooting page lists in this section, or that messages.py has added to it.
+  function messagesOf({ location, text, messages = [] }) {
     const block = location.includes("/troubleshooting.html") && text.match(/^(<pre>.*?<\/pre>\s*)+/s);
-    return block ? withoutMarkup(block[0]).trim().split("\n").map((line) => line.split("…").flatMap(termsOf)) : [];
+    const listed = block ? withoutMarkup(block[0]).trim().split("\n") : [];
+    return [...listed, ...messages].map((message) => message.split("…").flatMap(termsOf));  // `…` is a variable part
   }
 
   class Index {

@@ -8,12 +8,15 @@ a list of its files.
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
 import subprocess
 import sys
 from pathlib import Path
+
+from docs.tools import messages
 
 ROOT = Path(__file__).parents[2]
 IMAGES = (".png", ".svg")
@@ -85,6 +88,13 @@ def _with_links_to_pages(text: str, page: Path, root: Path) -> tuple[str, list[P
 
 
 def _extend_search(site: Path) -> None:
+    index = json.loads((site / "search.json").read_bytes())
+    sections = {section["location"]: section for section in index["items"]}
+    for location, texts in messages.by_section(ROOT).items():
+        if location not in sections:
+            sys.exit(f"cures.toml: the site has no section {location}")
+        sections[location]["messages"] = texts
+    (site / "search.json").write_text(json.dumps(index))
     (worker,) = site.glob("assets/javascripts/workers/search.*.js")
     worker.write_bytes(worker.read_bytes() + b"\n" + Path(__file__).with_name("search.js").read_bytes())
 

@@ -22,6 +22,7 @@ FIRST_RESULTS = {
     "A key is missing, or a condition fails": "Error:  100: Key not found (/invoices/2031) [4711]",
     "A peer is unreachable": '{"level":"warn","ts":"2031-01-05T10:11:12Z","msg":"peer lost","peer":"91bc3c398fb3c146"}',
     "Its settings are wrong": "flag provided but not defined: --frobnicate <x>",
+    "A snapshot file is refused": "revision 48213 is missing, although it is not compacted",  # only in cures.toml
     "Troubleshooting": "troublesh",
 }
 
