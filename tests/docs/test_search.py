@@ -27,6 +27,7 @@ FIRST_RESULTS = {
 }
 
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.skipif(not CHROMIUM, reason="chromium is not installed"),
     pytest.mark.skipif(not SITE.exists(), reason="the site is not built: make docs"),
 ]
