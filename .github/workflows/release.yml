@@ -10,7 +10,9 @@ permissions:
 
 jobs:
   wheel:
-    runs-on: ubuntu-22.04 # a wheel may need the glibc that it was built with, and this one is older than Debian 12's
+    runs-on: ubuntu-24.04
+    # A wheel may need the glibc that it was built with, and the runner's is newer than Debian 12's.
+    container: python:${{ matrix.python }}-bookworm
     timeout-minutes: 60
     strategy:
       fail-fast: false
@@ -22,9 +24,6 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
-        with:
-          python-version: ${{ matrix.python }}
       - run: make wheel
       - uses: actions/upload-artifact@v5
         with:
