@@ -242,14 +242,14 @@ build/etcd-%/etcdutl:
 
 # In the module of etcd, so that its packages are compiled already.
 build/etcd-%/grpc-resolver: tests/programs/grpc_resolver/main.go | build/etcd-%/etcd
-	cd $(@D) && go build -o $(@F) $(CURDIR)/$<
+	cd $(@D) && go build -o $(@F) "$(CURDIR)/$<"
 
 build/etcd-tests-%/ready: tests/etcd/build-suites $(wildcard tests/etcd/*/*.go)
 	$< $* $(@D)
 	@touch $@
 
 build/conda/bin/coredns:
-	micromamba create --quiet --yes --prefix $(CURDIR)/build/conda --override-channels --channel conda-forge \
+	micromamba create --quiet --yes --prefix "$(CURDIR)/build/conda" --override-channels --channel conda-forge \
 		kubernetes-server=1.34 kubernetes-client=1.34 prometheus traefik coredns docker-compose actionlint
 
 conformance-record: .venv/ready-dev
