@@ -4,6 +4,7 @@ Expressions and thresholds are unchanged. `tests/programs/test_prometheus.py` ha
 """
 
 import asyncio
+import random
 import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -85,10 +86,12 @@ def test_leaders_that_change_and_a_follower_that_stalls():
             call(cluster.leader, "maintenance/transfer-leadership", {"targetID": target})
         prometheus.expect("etcdHighNumberOfLeaderChanges")
         leader, follower = cluster.leader, cluster.followers[0]
+        lengths = random.Random(1)
 
         def stall():
+            """With equal lengths, each of the regular probes can arrive just at the end of a stall."""
             follower.pause()
-            time.sleep(0.9)
+            time.sleep(lengths.uniform(0.7, 1.3))
             follower.resume()
 
         prometheus.expect("etcdpyMemberBusy", "etcdMemberCommunicationSlow", cause=stall)
