@@ -36,7 +36,7 @@ MAX_OLD_OBJECTS: Final = 30_000
 OBJECT_BYTES: Final = 170
 """The least that a key or a version adds to the size of the stores."""
 NEW_OBJECTS: Final = 10_000
-"""After the stores may have made so many, the old objects are counted."""
+"""After the stores may have made so many, the objects are counted."""
 BYTES_PER_DATA_BYTE: Final = 1.5
 """The memory that the stores usually need at most."""
 MIN_GROWTH_BYTES: Final = 16 << 20
@@ -90,14 +90,14 @@ class GarbageCollection:
         """A process whose libraries leave cycles calls it regularly. It stays quick, because many survivors are
         frozen."""
         gc.collect()
-        if _count_old_objects() > MAX_OLD_OBJECTS:
+        if _count_objects() > MAX_OLD_OBJECTS:
             self._freeze()
 
     @contextmanager
     def excluding_large_store(self) -> Iterator[None]:
         """For code that makes new containers for all keys. No later collection visits them."""
         if self._may_have_many_keys():
-            _collect_before_freeze(_count_old_objects())
+            _collect_before_freeze(_count_objects())
         yield
         if self._may_have_many_keys():
             gc.freeze()
@@ -130,9 +130,9 @@ class GarbageCollection:
         self._last_writes, self._last_data_bytes = writes, size
         if self._new_objects < NEW_OBJECTS:
             return
-        self._new_objects, old = 0, _count_old_objects()
-        if old > MAX_OLD_OBJECTS:
-            _collect_before_freeze(old)
+        self._new_objects, objects = 0, _count_objects()
+        if objects > MAX_OLD_OBJECTS:
+            _collect_before_freeze(objects)
             gc.freeze()
 
     def _freeze(self) -> None:
@@ -174,15 +174,18 @@ class GarbageCollection:
         return resident_bytes() - BYTES_PER_DATA_BYTE * self._most_data_bytes
 
 
-def _count_old_objects() -> int:
-    """No bytecode may run while the list exists, because another thread could then run, too. If the list has a tuple
+def _count_objects() -> int:
+    """Those that are not frozen, of any age: since Python 3.12, no collection begins in compiled code, so all that a
+    large command makes is still young.
+
+    No bytecode may run while the list exists, because another thread could then run, too. If the list has a tuple
     which that thread is still building, `tuple()` raises SystemError there."""
-    return next(map(len, map(gc.get_objects, [2])))
+    return next(map(len, map(gc.get_objects, [None])))
 
 
-def _collect_before_freeze(old_objects: int) -> None:
+def _collect_before_freeze(objects: int) -> None:
     """Frozen garbage would stay for good. Only a collection that is quick may prevent that."""
-    if old_objects < 2 * MAX_OLD_OBJECTS:
+    if objects < 2 * MAX_OLD_OBJECTS:
         gc.collect()
 
 

@@ -309,7 +309,9 @@ def test_a_full_collection_leaves_out_a_store_that_was_written_deleted_or_receiv
         state.apply([*map(WRITES[kind], range(first, first + 100))], Position(1, 1, 1))
         collection.check()
     assert (visited() < 10_000, cycle()) == (True, None)
+    gc.disable()  # as in compiled code since Python 3.12
     state.apply([DeleteRange(b"/", b"0")], Position(1, 1, 1))
+    gc.enable()
     collection.check()
     assert visited() < 10_000
     if state.used_bytes():
