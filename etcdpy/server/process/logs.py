@@ -129,12 +129,12 @@ class ThreadHandler(logging.Handler):
     """Writes to a file descriptor in a separate thread, so that loggers never wait for the reader."""
 
     def __init__(self, descriptor: int, capacity_lines: int = CAPACITY_LINES) -> None:
-        super().__init__()
         self._descriptor = descriptor
         self._capacity_lines = capacity_lines
         self._lines: queue.SimpleQueue[str | threading.Event | None] = queue.SimpleQueue()
         self._dropped = 0  # all dropped lines; only `add_line` changes it
         self._thread = start_thread("log", self._write_all)
+        super().__init__()  # last, because `logging` then closes it at the exit, even if a signal has left it half made
 
     def emit(self, record: logging.LogRecord) -> None:
         self.add_line(self._format(record))
