@@ -10,7 +10,7 @@ import pytest
 from tests.docker.test_operations import NAMES, all_examples_of
 from tests.docker.test_operations import machines as machines
 from tests.docker.test_several_hosts import CHAPTER, GUIDE, OWN_RESOLVER, run
-from tests.docker.test_systemd import GROUPS
+from tests.docker.test_systemd import needs_systemd
 from tests.support.cluster import eventually
 from tests.support.docker import Daemon, why_impossible
 from tests.support.page import Page
@@ -96,7 +96,7 @@ def test_with_docker(host, network, tmp_path):
         recover_from_everything(execute, lambda name: execute(name, wipe), steps)
 
 
-@pytest.mark.skipif(not GROUPS.is_dir(), reason=f"no {GROUPS}")
+@needs_systemd
 def test_with_systemd(machines):
     machines.start("infra1", "machine")
     machines.follow("infra1", 1, "pip install")

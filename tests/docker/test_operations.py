@@ -12,7 +12,7 @@ from typing import Final
 import pytest
 
 from examples.registry.image import make_image
-from tests.docker.test_systemd import GROUPS, PACKAGES, SYSTEMD
+from tests.docker.test_systemd import GROUPS, PACKAGES, SYSTEMD, needs_systemd
 from tests.support.cluster import eventually
 from tests.support.docker import Daemon, why_impossible
 from tests.support.documentation import examples
@@ -141,7 +141,7 @@ def follow_the_way_with_the_agent(machines: Machines) -> None:
 
 @pytest.mark.timeout(900)
 @pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))
-@pytest.mark.skipif(not GROUPS.is_dir(), reason=f"no {GROUPS}")
+@needs_systemd
 def test_from_three_empty_machines_to_a_recovered_cluster(machines: Machines, tmp_path: Path) -> None:
     # 1. A new cluster. The other machines are installed with the same commands, so they are copies of the first one.
     machines.start("infra1", "machine")

@@ -36,6 +36,11 @@ print(*resolver.resolve("shop.services.internal"))
 EXPOSURE = 20
 """systemd's measure of a service's rights, from 0 (none) to 100 (all)."""
 
+needs_systemd = pytest.mark.skipif(
+    not (GROUPS.is_dir() and shutil.which("systemctl") and shutil.which("dbus-daemon")),
+    reason=f"needs {GROUPS}, and Debian's packages systemd and dbus",
+)
+
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="no `systemd-analyze` on PATH")
 @pytest.mark.parametrize("service", [*SERVICES, "etcdpy-archive", "etcdpy-agent"])
@@ -77,7 +82,7 @@ def execute(host: Daemon, script: str) -> str:
 
 @pytest.mark.timeout(600)
 @pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))
-@pytest.mark.skipif(not GROUPS.is_dir(), reason=f"no {GROUPS}")
+@needs_systemd
 def test_systemd_runs_the_services(machine: Daemon) -> None:
     """With the commands of docs/services/by-hand.md, except for those that use the network."""
     page = (ROOT / "docs/services/by-hand.md").read_text()
