@@ -34,7 +34,7 @@ RETRY_SECONDS: Final = 0.25
 IDLE_RECORD: Final = SECOND // 3
 """Without new entries, a record says this often that nothing has changed."""
 BASE_SECONDS: Final = 2.0
-"""For so long, a new base waits for the log to reach it, and a stop for a new base."""
+"""For so long, the base after an alarm waits for the log to reach it, and a stop for a new base."""
 
 
 class Follower:
@@ -237,13 +237,15 @@ class Follower:
         if not (follows_alarm or needs_base(survey, self._keep)):
             return
         base = ask(self._feeds_for_bases, lambda feed: feed.save_base(file, writer.point.cursor, history, no_progress))
+        # A base beyond the log's end looks like a lost end, and after a gap it would stay so. Only an alarm or a stop
+        # is worth that.
+        deadline = time.monotonic() + BASE_SECONDS
+        while self._writer is writer and writer.point.cursor.raft_index < base.header.cursor.raft_index:
+            if self._stopped.wait(POLL_SECONDS / 4) or (follows_alarm and time.monotonic() >= deadline):
+                break
         if self._writer is not writer:
             file.unlink()
             return
-        deadline = time.monotonic() + BASE_SECONDS  # a base beyond the log's end looks like a lost end
-        while writer.point.cursor.raft_index < base.header.cursor.raft_index and time.monotonic() < deadline:
-            if self._stopped.wait(POLL_SECONDS / 4):
-                break
         self._add_base(base, writer.timeline, writer.label, max(writer.point.time, measure(base.batch).time))
         if follows_alarm:
             self._tell(f"Saved a new base at revision {base.header.head.revision}, because of the alarm CORRUPT")
