@@ -610,6 +610,7 @@ EDITS = [
         "        has_more = self._entries.first_index <= old <= last\n"
         "        stale = self._entries.entries(old, last + 1, 1 << 30) if has_more else ()\n"
         "        self._entries.add([*save.entries, *stale], segment, offset, size)",
+        seeds=500,
     ),
     Edit(
         "hard_state_is_lost_at_replay",

@@ -331,7 +331,7 @@ def torn_tails_are_refused(put: Put) -> None:
     put(repair.Segment, "_classify", lambda self, reason, torn: judge(self, reason, torn=False))
 
 
-@_mutant("a failed fsync is ignored (ATC'20)", seeds=200)
+@_mutant("a failed fsync is ignored (ATC'20)", seeds=1000)
 def failed_fsync_is_ignored(put: Put) -> None:
     def sync(self: Any, offset: int = 0) -> None:
         try:

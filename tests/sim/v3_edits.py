@@ -179,6 +179,6 @@ V3_EDITS = [
         "etcdpy.server.v3.store.unread:_add_changes",
         "if watcher.wants(slot):",
         "if watcher.wants(slot) and (slot.version or revision != keys.compacted):",
-        seeds=200,
+        seeds=2000,
     ),
 ]
