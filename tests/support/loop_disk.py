@@ -95,7 +95,8 @@ def filled(disk: LoopDisk) -> Iterator[None]:
     path = disk.mount_point / "of-another"
     with path.open("wb", buffering=0) as file:
         free = os.statvfs(disk.mount_point).f_bavail * os.statvfs(disk.mount_point).f_frsize
-        os.posix_fallocate(file.fileno(), 0, max(4096, free - (64 << 10)))
+        with suppress(OSError):  # a member may have taken some of it meanwhile
+            os.posix_fallocate(file.fileno(), 0, max(4096, free - (64 << 10)))
         file.seek(0, os.SEEK_END)
         with suppress(OSError):
             while True:
