@@ -1,7 +1,8 @@
 """The promises of watches in the v3 API, with the names that they have in etcd's own tests (tests/robustness/validate).
 
 All watches together, and the answers to all writes, tell which events there were. Each watch must have got exactly
-those of its keys, from the revision that it asked for to its last event.
+those of its keys, from the revision that it asked for to its last event. An event stays unknown if its write got no
+answer, and it was compacted before a watch reached it.
 """
 
 from __future__ import annotations
@@ -48,14 +49,28 @@ def _rows(watch: Operation) -> Iterator[Any]:
     return itertools.chain(*(message for message in _messages(watch) if isinstance(message, list)))
 
 
+def _event_of(change: Operation, revision: int) -> _Event:
+    return _Event(revision, CHANGES[change.f], change.key, change.asked[1] if change.f == "cas" else change.asked)
+
+
+def _has_key(watch: Operation, key: str) -> bool:
+    return watch.key <= key < watch.asked["end"] if watch.asked["end"] else key == watch.key
+
+
 class _Known:
     """All events, in the order of their revisions. No operation here changes two keys at once."""
 
     def __init__(self) -> None:
         self._events: dict[int, tuple[_Event, Operation]] = {}
+        self._unanswered: list[Operation] = []
+        self._watched: list[tuple[Operation, range]] = []
 
     def learn(self, operation: Operation) -> Verdict:
         """Two operations must not tell different things about one revision."""
+        if operation.f in CHANGES and operation.outcome == "info":
+            self._unanswered.append(operation)
+        if rows := list(_rows(operation)):
+            self._watched.append((operation, range(operation.asked["after"] + 1, rows[-1][0])))
         for event in self._shown(operation):
             known, source = self._events.setdefault(event.revision, (event, operation))
             if known != event:
@@ -64,14 +79,24 @@ class _Known:
 
     def _shown(self, operation: Operation) -> list[_Event]:
         if operation.f in CHANGES and operation.outcome == "ok":
-            value = operation.asked[1] if operation.f == "cas" else operation.asked
-            return [_Event(operation.fields["details"][0], CHANGES[operation.f], operation.key, value)]
+            return [_event_of(operation, operation.fields["details"][0])]
         return [_Event(*row[:4]) for row in _rows(operation)]
 
     def of(self, watch: Operation) -> list[_Event]:
-        key, end = watch.key, watch.asked["end"]
         events = (self._events[revision][0] for revision in sorted(self._events))
-        return [event for event in events if (key <= event.key < end if end else event.key == key)]
+        return [event for event in events if _has_key(watch, event.key)]
+
+    def possibly_before(self, key: str, revision: int, time: float) -> Iterator[_Event | None]:
+        """The key's last known event before this revision, and each unknown one that may have followed it."""
+        events = [event for event, _ in self._events.values() if event.key == key]
+        last = max((event for event in events if event.revision < revision), default=None)
+        yield last
+        watched = (revisions for watch, revisions in self._watched if _has_key(watch, key))
+        unseen = set(range(last.revision + 1 if last else 1, revision)).difference(self._events, *watched)
+        changes = [one for one in self._unanswered if one.key == key and one.called < time]
+        written = {event.value for event in events if event.type == "PUT"}  # each write has its own value
+        possible = itertools.starmap(_event_of, itertools.product(changes, unseen))
+        yield from (event for event in possible if event.value not in written)
 
 
 def _broken_promise(watch: Operation, known: _Known, compacted: Sequence[Operation]) -> str:
@@ -91,17 +116,18 @@ def _broken_promise(watch: Operation, known: _Known, compacted: Sequence[Operati
     missing = {event.revision for event in events[start:end]} - set(revisions)
     if missing:
         return f"Reliable: it missed revision {min(missing)}"
-    if wrong := next((row for row in rows if not _is_previous_right(row, events, watch, compacted)), None):
-        return f"PrevKV and IsCreate: revision {wrong[0]} has the wrong pair before it"
+    for row in rows:
+        possible = known.possibly_before(row[2], row[0], watch.answered)
+        if not any(_is_previous_right(row, previous, watch, compacted) for previous in possible):
+            return f"PrevKV and IsCreate: revision {row[0]} has the wrong pair before it"
     return _broken_progress(watch)
 
 
 def _is_previous_right(
-    row: Sequence[Any], events: Sequence[_Event], watch: Operation, compacted: Sequence[Operation]
+    row: Sequence[Any], previous: _Event | None, watch: Operation, compacted: Sequence[Operation]
 ) -> bool:
-    revision, type_, key, _, created, before = row
-    earlier = [event for event in events if event.key == key and event.revision < revision]
-    last = earlier[-1] if earlier and earlier[-1].type == "PUT" else None
+    revision, type_, _, _, created, before = row
+    last = previous if previous and previous.type == "PUT" else None
     if type_ == "PUT" and (created == revision) != (last is None):
         return False
     if before is None:

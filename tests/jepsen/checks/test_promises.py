@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -69,3 +70,29 @@ def test_a_broken_promise_is_found(name: str) -> None:
 def test_the_compaction_of_another_workload_counts() -> None:
     operations = [*CHANGES, operation("compact", "/client-watch/", 9, 9), BROKEN["without a compaction"]]
     assert promises_kept(History({}, operations, []), "v3") == PASSED
+
+
+def unanswered(f, asked=None, **fields):
+    return replace(operation(f, "/v3/b", asked, asked), **{"outcome": "info", **fields})
+
+
+@pytest.mark.parametrize(
+    ("others", "created", "before", "conclusion"),
+    [
+        pytest.param([unanswered("write", "7")], 3, [7, "7"], "passed", id="write"),
+        pytest.param([unanswered("cas", ["2", "7"])], 3, [7, "7"], "passed", id="cas"),
+        pytest.param([unanswered("delete")], 9, None, "passed", id="delete"),
+        pytest.param([unanswered("write", "7")], 3, [3, "2"], "passed", id="without an effect"),
+        pytest.param([unanswered("write", "7")], 9, None, "violated", id="nobody deletes"),
+        pytest.param([unanswered("write", "6")], 3, [7, "7"], "violated", id="another value"),
+        pytest.param([unanswered("write", "7", key="/v3/a")], 3, [7, "7"], "violated", id="another key"),
+        pytest.param([unanswered("write", "7", outcome="fail")], 3, [7, "7"], "violated", id="refused"),
+        pytest.param([unanswered("write", "7", called=2)], 3, [7, "7"], "violated", id="sent later"),
+        pytest.param([unanswered("write", "7")], 3, [5, "7"], "violated", id="the revision of another event"),
+        pytest.param([unanswered("write", "7")], 3, [8, "7"], "violated", id="a watch would have shown it"),
+        pytest.param([unanswered("write", "2")], 3, [7, "2"], "violated", id="applied twice"),
+    ],
+)
+def test_the_pair_before_an_event_may_be_from_a_change_that_nobody_saw(others, created, before, conclusion):
+    resumed = watch([[9, "PUT", "/v3/b", "9", created, before]], after=7)
+    assert promises_kept(History({}, [*CHANGES, *others, resumed], []), "v3").conclusion == conclusion
