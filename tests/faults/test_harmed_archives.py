@@ -174,6 +174,7 @@ def test_follow_continues_the_folder_of_an_earlier_release(archive, tmp_path):
 
 
 @pytest.mark.parametrize("archive", ["0.5.0", "0.6.0", pytest.param(CURRENT, marks=pytest.mark.long)], indirect=True)
+@pytest.mark.timeout(max(120, COPIES))
 def test_a_harmed_archive_gives_a_true_state_and_its_loss_or_a_refusal(archive, tmp_path):
     """A new recording has other files each time, so the seeds repeat only the harm to a recorded one."""
     states, outcomes, folder = archive.states, Counter(), tmp_path / "copy"
