@@ -93,12 +93,13 @@ help:
 # honcho stops its member only after it has printed a line, so `tee` takes its output, also when the terminal or pipe is gone.
 run: SHELL := bash
 run: .venv/ready pki/issued
-	@exec > >(trap "" HUP INT PIPE QUIT TERM; exec tee /dev/null); \
-	trap 'trap "" HUP INT QUIT TERM; kill $$honchos $$compiler $$announcer 2>/dev/null' HUP INT QUIT TERM; \
+	@exec > >(trap "" HUP INT PIPE QUIT TERM; exec tee /dev/null); stopped=0 failed=0; \
+	trap 'trap "" HUP INT QUIT TERM; stopped=1; kill $$honchos $$compiler $$announcer 2>/dev/null' HUP INT QUIT TERM; \
 	$(COMPILE) --in-background & compiler=$$!; disown; \
 	for member in $$(sed -n 's/:.*//p' Procfile); do $(SETSID) $(BIN)/honcho start $$member & honchos="$$honchos $$!"; done; \
 	$(BIN)/python -m examples.announce & announcer=$$!; disown; \
-	wait $$honchos || wait $$honchos; kill $$compiler $$announcer 2>/dev/null || true
+	for honcho in $$honchos; do wait $$honcho || wait $$honcho || failed=1; done; \
+	kill $$compiler $$announcer 2>/dev/null; exit $$((failed && !stopped))
 
 registry: .venv/ready pki/issued
 	@exec $(BIN)/python -m examples.registry

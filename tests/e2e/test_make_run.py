@@ -146,6 +146,16 @@ def test_closing_the_terminal_ends_the_members_and_the_compiler(checkout: tuple[
                 os.kill(pid, signal.SIGKILL)
 
 
+@pytest.mark.parametrize(("codes", "status"), [((1, 1, 1), 2), ((1, 0, 0), 2), ((0, 0, 0), 0)])
+def test_make_run_that_ends_by_itself_fails_if_a_member_has_failed(checkout, codes, status):
+    directory, _ = checkout
+    (directory / "Procfile").write_text("".join(f"infra{number}: exit {code}\n" for number, code in enumerate(codes)))
+    command = ["make", "--old-file=.venv/ready", "--old-file=pki/issued", "run"]
+    with Terminal(["env", f"--chdir={directory}", *command]) as terminal:
+        assert terminal.wait() == status, terminal.shown
+        wait_until(lambda: processes(directory) == {}, terminal)
+
+
 def processes(directory: Path) -> dict[int, int]:
     """The processes with a working directory in this one, and their scheduling policies."""
     found = {}
