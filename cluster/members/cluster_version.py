@@ -74,7 +74,7 @@ class ClusterVersion:
     ) -> None:
         """`since` returns the first version with a command. It raises ValueError for one that no version can apply."""
         self.program = program
-        self.own = Version.parse(program)
+        self.own = max(Version.parse(program), FIRST)  # no cluster is older than FIRST, so 0.0 counts as 0.1
         self.current, self.text = FIRST, str(FIRST)
         self.is_newest = self.current >= self.own  # whether it allows all commands of this program
         self._since = since

@@ -95,3 +95,18 @@ def test_a_position_is_still_a_tuple_of_three():
     position = cluster.Position(1, 2, 3, cluster.Version(0, 2))
     assert tuple(position) == cluster.Position(1, 2, 3) == (1, 2, 3)
     assert copy.deepcopy(position).version == position._replace(now_ns=4).version == (0, 2)
+
+
+@pytest.mark.parametrize("names", ["a", pytest.param("ab", marks=pytest.mark.long)])
+def test_a_version_below_the_default_bootstraps_restarts_and_upgrades(tmp_path, names):
+    async def scenario():
+        members, results = Members(tmp_path, names), []
+        for version, expected in ("0.0.1", (0, 1)), ("0.0.2", (0, 1)), ("0.2.0", (0, 2)):
+            async with members:
+                config = QUICK._replace(version=version, since="0.0.1")
+                *_, last = await leader_first(await members.open_all(config=config))
+                results.append(await last.propose(1))
+                await until(lambda last=last, expected=expected: last.version == expected)
+        assert results == [1, 2, 3]
+
+    asyncio.run(scenario())
