@@ -22,6 +22,7 @@ from typing import Any, Final
 
 from cluster.calls import Respond
 from cluster.embedded.advice import REPLACE
+from cluster.embedded.digests import version_of
 from cluster.node import ClusterNode
 from cluster.process.logs import get_logger
 from cluster.replica import Replica
@@ -33,7 +34,7 @@ COMPARE: Final = "compare-digests"
 DIGEST: Final = "digest"
 """A call with an index. The response is None if the member has no digest for it."""
 VERDICT: Final = "digest-verdict"
-"""A call with the index, the majority's digest or None, and whether any digests differ."""
+"""A call with the index, the majority's digest or None, and whether any digests of one version differ."""
 
 INTERVAL_TIMEOUTS: Final = 10
 """The election timeouts between two rounds."""
@@ -73,7 +74,8 @@ class Round:
             self._digests[member] = response
         right = majority_digest(self._digests, self._node.membership.voters)
         if right is not None or not self._awaited:
-            verdict = self._index, right, len(set(self._digests.values())) > 1
+            distinct = set(self._digests.values())
+            verdict = self._index, right, len(distinct) > len(set(map(version_of, distinct)))
             for untold in self._digests.keys() - self._told:
                 self._node.calls.call(untold, VERDICT, verdict, _ignore)
             self._told.update(self._digests)
@@ -161,6 +163,8 @@ class Comparison:
         index, right, any_differ = verdict
         own_index, own = self._taken
         if index != own_index or own is None:  # it is about an earlier round, or an earlier run of this member
+            return
+        if right is not None and version_of(right) != version_of(own):  # a rolling upgrade changes the digest
             return
         if right not in (None, own):
             self._failure = StateDiffers(

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import hashlib
 import math
-import reprlib
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
 from typing import Any, Final, Protocol
 
+from cluster.embedded import digests
+from cluster.embedded.comparison import StateDiffers
 from cluster.process.logs import get_logger
 from cluster.state_machine import DumpFailed, Position, UnknownCommand
 
@@ -20,9 +20,6 @@ SLOW_DUMP_SECONDS: Final = 0.5
 
 LAST_DUMP_SECONDS: Final = 1.0
 """The dump at a stop only saves time at the next start, so it may block the event loop only for this long."""
-
-LONGEST_DIGEST: Final = 80
-"""A digest with more characters is hashed, because it goes into messages and errors."""
 
 
 class ApplyFailed(Exception):
@@ -46,6 +43,10 @@ class CheckedMachine:
         self._name = type(machine).__name__
         self._dump_limit = math.inf
         self._is_in_doubt = False
+        self._differs_from_snapshot = False
+        self._digest_version = version = getattr(machine, "digest_version", digests.DEFAULT_VERSION)
+        if type(version) is not int or version < 0:
+            raise ValueError(f"{self._name}.digest_version is {version!r}: expected a non-negative integer")
         self._expected_dump_seconds = 0.0  # the time of the last `dump` or `load`
         self.has_digest = callable(getattr(machine, "digest", None))
         if getattr(machine, "freeze", None) is not None:
@@ -78,6 +79,8 @@ class CheckedMachine:
         self._dump_limit, self._is_in_doubt = seconds, is_in_doubt
 
     def _require_no_doubt(self) -> None:
+        if self._differs_from_snapshot:  # a snapshot may become due before the member has stopped
+            raise DumpFailed(f"{self._name}.load did not restore the snapshot")
         if self._is_in_doubt:
             raise DumpFailed(f"no comparison has confirmed {self._name}.digest, so the next start replays the log")
 
@@ -116,25 +119,35 @@ class CheckedMachine:
         """The program's `digest`, for a comparison. None if it fails, which says nothing about the state."""
         began = time.monotonic()
         try:
-            text = _as_text(self.digest())
+            text = digests.encode(self.digest(), self._digest_version)
         except Exception:
             log.exception("%s.digest failed, so this member is not compared with the others", self._name)
             return None
         self._warn_if_slow(time.monotonic() - began, "digest has blocked the event loop: keep it up to date in apply")
-        return text if len(text) <= LONGEST_DIGEST else hashlib.sha256(text.encode()).hexdigest()
+        return text
 
+    def snapshot_tag(self) -> str:
+        """Return the current digest for a snapshot header, or an empty string if there is none."""
+        digest = self.digest_text() if self.has_digest and not self._is_in_doubt else None
+        return "" if digest is None else digests.to_tag(digest)
 
-def _as_text(digest: object) -> str:
-    """Equal values get equal texts, also 1 and 1.0. Other types are refused: equal sets and objects may not."""
-    if isinstance(digest, bytes):
-        return digest.hex()
-    if isinstance(digest, int) or (isinstance(digest, float) and digest.is_integer()):
-        return str(int(digest))
-    if isinstance(digest, str | float):
-        return ascii(digest)
-    if isinstance(digest, tuple | list):
-        return f"({', '.join('None' if item is None else _as_text(item) for item in digest)})"
-    raise TypeError(f"digest gave {reprlib.repr(digest)}: expected bytes, a str, a number, or a tuple of these")
+    def verify_snapshot(self, tags: str) -> None:
+        """Raise StateDiffers unless `load` has restored the digest in the snapshot header. Comparing the members can't
+        detect this fault, because they all run the same `load`."""
+        saved = digests.from_tags(tags)
+        if saved is None or not self.has_digest:
+            return
+        if digests.version_of(saved) != self._digest_version:
+            fields = {"saved": digests.version_of(saved), "current": self._digest_version}
+            log.info("digest_version has changed, so the snapshot is not verified", extra={"fields": fields})
+        elif (loaded := self.digest_text()) != saved:
+            self._differs_from_snapshot = True
+            outcome = "fails" if loaded is None else f"returns {loaded}"
+            raise StateDiffers(
+                f"the snapshot was saved with digest {saved}, but after load, {self._name}.digest {outcome}. Nothing"
+                " was overwritten: fix load and restart. If the digest has changed on purpose, set"
+                f" {self._name}.digest_version = {self._digest_version + 1}"
+            )
 
 
 class CheckedFrozenState:

@@ -164,3 +164,39 @@ def test_a_stop_right_after_a_bad_verdict_saves_no_wrong_state(tmp_path):
             assert (await (await members.open("a", Compared(10))).read()).value == 100
 
     asyncio.run(scenario())
+
+
+class Redefined(Compared):
+    digest_version = 2
+
+    def digest(self):
+        return f"total: {super().digest()}"
+
+
+@pytest.mark.long
+def test_a_rolling_upgrade_changes_the_digest_with_digest_version(tmp_path, caplog):
+    async def scenario():
+        async with Members(tmp_path, "abc") as members:
+            stacks = {name: await members.enter_async_context(Members(tmp_path, "")) for name in "abc"}
+            running = {name: await stacks[name].open(name, Compared(), peers=members.peers) for name in "abc"}
+            await leader_first(running.values())
+            for name in "abc":
+                await stacks[name].aclose()
+                running[name] = await stacks[name].open(name, state := Redefined(), peers=members.peers)
+                await until(lambda state=state: state.digests >= 2)
+                await running[name].propose(1)
+            assert [(await one.read()).value for one in running.values()] == [3] * 3
+            state.value += 1
+            with pytest.raises(cluster.StateDiffers, match="total: 4"):
+                await running["c"].wait()
+
+    asyncio.run(scenario())
+    assert "no majority agrees" not in caplog.text
+
+
+@pytest.mark.parametrize("version", ["2", -1, True, None])
+def test_a_bad_digest_version_is_named(version):
+    state = Compared()
+    state.digest_version = version
+    with pytest.raises(ValueError, match=f"Compared.digest_version is {version!r}"):
+        CheckedMachine(state)
