@@ -12,8 +12,15 @@ import sys
 from pathlib import Path
 from unittest.mock import patch
 
-PACKAGES = ("raft", "cluster", "etcdpy.client", "etcdpy.registry", "etcdpy.testing")
-MODULES = ("raft.errors", "raft.messages", "etcdpy.client.errors", "etcdpy.testing.plugin", "etcdpy.testing.toxiproxy")
+PACKAGES = ("raft", "cluster", "etcdpy.client", "etcdpy.client.v3", "etcdpy.registry", "etcdpy.testing")
+MODULES = (
+    "raft.describe",
+    "raft.errors",
+    "raft.messages",
+    "etcdpy.client.errors",
+    "etcdpy.testing.plugin",
+    "etcdpy.testing.toxiproxy",
+)
 """A package offers the names that it exports. These modules offer all names that they define."""
 
 
@@ -25,11 +32,22 @@ def python_names():
             yield from described(f"{name}.{key}", getattr(module, key))
 
 
+def returned_classes():
+    """Describes documented classes that users receive but never import or construct, such as a held lock."""
+    from docs.tools import python_api
+
+    for package in python_api.PACKAGES.values():
+        for module, keys in package.returned.items():
+            for key in keys.split():
+                value = getattr(importlib.import_module(module), key)
+                yield from described(f"{package.name}:{key}", value, with_constructor=False)
+
+
 def is_public(name):
     return not name.startswith("_")
 
 
-def described(name, value):
+def described(name, value, with_constructor=True):
     yield f"name {name}"
     if inspect.isclass(value):
         ours = [base for base in value.__mro__ if base.__module__.startswith(PACKAGES)]
@@ -37,7 +55,8 @@ def described(name, value):
         for key in {key for base in ours for key in (*vars(base), *vars(base).get("__annotations__", ()))}:
             if is_public(key):
                 yield from described(f"{name}.{key}", getattr(value, key, None))
-        if not issubclass(value, enum.Enum) and any({"__init__", "__new__"} & vars(base).keys() for base in ours):
+        defines_constructor = any({"__init__", "__new__"} & vars(base).keys() for base in ours)
+        if with_constructor and defines_constructor and not issubclass(value, enum.Enum):
             yield from parameters(name, value)
     elif inspect.isroutine(value):
         yield from parameters(name, value)
@@ -109,5 +128,6 @@ def make_targets():
 
 if __name__ == "__main__":
     sys.path.insert(0, str(Path.cwd()))
-    lines = {*python_names(), *server_flags(), *commands(), *asyncio.run(routes_and_metrics()), *make_targets()}
+    lines = {*python_names(), *returned_classes(), *server_flags(), *commands(), *make_targets()}
+    lines.update(asyncio.run(routes_and_metrics()))
     print("\n".join(sorted(lines)))

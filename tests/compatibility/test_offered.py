@@ -6,6 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from docs.tools import python_api
+from tests.compatibility.offered import PACKAGES
+
 HERE = Path(__file__).parent
 
 
@@ -20,9 +23,12 @@ def offered():
     return set(printed.splitlines())
 
 
-@pytest.mark.long
 def test_no_name_flag_command_route_metric_or_make_target_is_lost(offered, released):
     assert sorted(line for line in released - offered if not line.startswith("required ")) == []
+
+
+def test_the_check_covers_every_documented_package():
+    assert set(PACKAGES) == {package.name for package in python_api.PACKAGES.values()}
 
 
 def test_no_released_function_requires_another_argument(offered, released):

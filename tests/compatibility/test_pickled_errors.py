@@ -13,7 +13,7 @@ SAMPLES = {"int": 7, "bool": True, "Mapping[str, str] | None": {"url": "refused"
 
 
 def public_errors():
-    for module in map(importlib.import_module, (*PACKAGES, *MODULES, "etcdpy.client.v3")):
+    for module in map(importlib.import_module, (*PACKAGES, *MODULES)):
         for name in getattr(module, "__all__", dir(module)):
             kind = getattr(module, name)
             is_error = inspect.isclass(kind) and issubclass(kind, Exception)

@@ -29,6 +29,7 @@ from tests.support.cluster import Cluster
 from tests.support.follow import Follow
 
 FIXTURES = Path(__file__).parents[1] / "fixtures"
+RELEASES = ["0.5.0", "0.6.0", "0.7.0"]
 CURRENT = "current"
 COPIES = int(os.environ.get("COPIES", "40"))
 
@@ -40,7 +41,7 @@ class Archive(NamedTuple):
     states: list[dict]
 
 
-@pytest.fixture(scope="module", params=["0.5.0", "0.6.0", CURRENT])
+@pytest.fixture(scope="module", params=[*RELEASES, CURRENT])
 def archive(request, tmp_path_factory):
     directory = tmp_path_factory.mktemp("archive")
     if request.param == CURRENT:
@@ -158,7 +159,7 @@ def test_one_real_base_shows_that_a_later_timeline_is_a_drill_s(archive, tmp_pat
         restore(tmp_path, THE_END)
 
 
-@pytest.mark.parametrize("archive", ["0.5.0", "0.6.0"], indirect=True)
+@pytest.mark.parametrize("archive", RELEASES, indirect=True)
 def test_follow_continues_the_folder_of_an_earlier_release(archive, tmp_path):
     with Cluster(1) as cluster, cluster.client_v3() as etcd:
         etcd.put("new", "1")
@@ -173,7 +174,7 @@ def test_follow_continues_the_folder_of_an_earlier_release(archive, tmp_path):
     assert restore(follow.folder, Until(time=follow.spans[1].last.time))[1] == archive.states[-1]["keys"]
 
 
-@pytest.mark.parametrize("archive", ["0.5.0", "0.6.0", pytest.param(CURRENT, marks=pytest.mark.long)], indirect=True)
+@pytest.mark.parametrize("archive", [*RELEASES, pytest.param(CURRENT, marks=pytest.mark.long)], indirect=True)
 @pytest.mark.timeout(max(120, COPIES))
 def test_a_harmed_archive_gives_a_true_state_and_its_loss_or_a_refusal(archive, tmp_path):
     """A new recording has other files each time, so the seeds repeat only the harm to a recorded one."""
