@@ -5,7 +5,6 @@ from __future__ import annotations
 import socket
 import subprocess
 import sys
-import threading
 import time
 from collections.abc import Iterator
 
@@ -16,6 +15,7 @@ from bench.address import HOST, Address
 from bench.errors import BenchError
 from bench.loader import load
 from bench.servers import free_ports
+from tests.support.servers import TcpServer
 
 DEADLINE_SECONDS = 60.0
 REFUSAL = b"HTTP/1.1 500 Internal Server Error\r\nContent-Length: 0\r\n\r\n"
@@ -56,48 +56,27 @@ class Scripted:
         self.answer = answer
         self.pause_seconds = pause_seconds
         self.paths: list[bytes] = []
-        self.listener = socket.create_server((HOST, 0), backlog=256)
-        self.address = Address(self.listener.getsockname()[1])
-        self.threads = [threading.Thread(target=self._accept)]
-        self.threads[0].start()
-
-    def close(self) -> None:
-        self.listener.shutdown(socket.SHUT_RDWR)
-        self.listener.close()
-        for thread in self.threads:
-            thread.join(DEADLINE_SECONDS)
-
-    def _accept(self) -> None:
-        while True:
-            try:
-                connection, _ = self.listener.accept()
-            except OSError:
-                return
-            self.threads.append(threading.Thread(target=self._talk, args=(connection,)))
-            self.threads[-1].start()
+        self.server = TcpServer(self._talk)
+        self.address = Address(self.server.port)
 
     def _talk(self, connection: socket.socket) -> None:
-        with connection:
-            try:
-                while data := connection.recv(65536):
-                    starts = data.split(b"PUT ")[1:]
-                    self.paths += [start.split(b" ")[0] for start in starts]
-                    if self.answer is None:
-                        return
-                    pause, self.pause_seconds = self.pause_seconds, 0.0
-                    time.sleep(pause)
-                    refused = min(self.refusals, len(starts))
-                    self.refusals -= refused
-                    connection.sendall(REFUSAL * refused + self.answer * (len(starts) - refused))
-            except ConnectionError:
+        while data := connection.recv(65536):
+            starts = data.split(b"PUT ")[1:]
+            self.paths += [start.split(b" ")[0] for start in starts]
+            if self.answer is None:
                 return
+            pause, self.pause_seconds = self.pause_seconds, 0.0
+            time.sleep(pause)
+            refused = min(self.refusals, len(starts))
+            self.refusals -= refused
+            connection.sendall(REFUSAL * refused + self.answer * (len(starts) - refused))
 
 
 @pytest.fixture
 def scripted(request: pytest.FixtureRequest) -> Iterator[Scripted]:
-    server = Scripted(*request.param)
-    yield server
-    server.close()
+    scripted = Scripted(*request.param)
+    with scripted.server:
+        yield scripted
 
 
 CREATED = b"HTTP/1.1 201 Created\r\nX-Raft-Term: %d\r\nContent-Length: 2\r\n\r\n{}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -9,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import etcd
 import pytest
 
-from .servers import Server, write_often
+from .servers import Server, get, write_often
 
 
 @pytest.fixture
@@ -146,7 +147,7 @@ def test_members_and_leader(client: etcd.Client, live: Server) -> None:
     assert client.stats["state"] == "StateLeader"
     assert client.leader_stats["leader"] == live.member_id
     assert client.store_stats["setsSuccess"] >= 0
-    assert client.version == client.version
+    assert client.version == json.loads(get(live.address, "/version").body)["etcdserver"]
     assert client.cluster_version.startswith("3.")
 
 

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import shutil
-import threading
 from collections.abc import Iterator
-from functools import partial
-from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from http.server import SimpleHTTPRequestHandler
 
 import pytest
 from playwright.sync_api import Locator, Page, expect, sync_playwright
 
 from tests.support.cluster import DEADLINE_SECONDS
 from tests.support.documentation import ROOT
+from tests.support.servers import HttpServer
 
 SITE = ROOT / "build/docs/site"
 CHROMIUM = shutil.which("chromium")
@@ -35,10 +34,8 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    with ThreadingHTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=SITE)) as server:
-        threading.Thread(target=server.serve_forever).start()
-        yield f"http://127.0.0.1:{server.server_port}/docs/getting-started.html"
-        server.shutdown()
+    with HttpServer(SimpleHTTPRequestHandler, directory=SITE) as server:
+        yield f"{server.url}/docs/getting-started.html"
 
 
 @pytest.fixture(scope="module")

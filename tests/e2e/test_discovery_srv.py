@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import os
-import socketserver
-import threading
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
@@ -15,6 +13,7 @@ import dns.rrset
 import pytest
 
 from etcdpy.testing import Cluster
+from tests.support.servers import UdpServer
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a process its own /etc/resolv.conf")
 
@@ -24,35 +23,28 @@ DOMAIN = "cluster.test."
 WITH_FILE = ("unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec "$@"')
 
 
-class DnsServer(socketserver.UDPServer):
+class DnsServer:
     """`records` has the texts of the records by name and type."""
 
     records: Mapping[tuple[str, str], list[str]] = {}
 
-
-class Answering(socketserver.BaseRequestHandler):
-    def handle(self) -> None:
-        data, socket = self.request
-        assert isinstance(self.server, DnsServer)
+    def answer(self, data: bytes, _: object) -> list[bytes]:
         query = dns.message.from_wire(data)
         answer = dns.message.make_response(query)
         answer.flags |= dns.flags.RA
         name, kind = query.question[0].name.to_text(), dns.rdatatype.to_text(query.question[0].rdtype)
-        if texts := self.server.records.get((name, kind)):
+        if texts := self.records.get((name, kind)):
             answer.answer.append(dns.rrset.from_text(name, 1, "IN", kind, *texts))
-        elif all(name != known for known, _ in self.server.records):
+        elif all(name != known for known, _ in self.records):
             answer.set_rcode(dns.rcode.NXDOMAIN)
-        socket.sendto(answer.to_wire(), self.client_address)
+        return [answer.to_wire()]
 
 
 @pytest.fixture
 def server() -> Iterator[DnsServer]:
-    with DnsServer((ADDRESS, 53), Answering) as server:
-        thread = threading.Thread(target=server.serve_forever, args=(0.05,))
-        thread.start()
+    server = DnsServer()
+    with UdpServer(server.answer, (ADDRESS, 53)):
         yield server
-        server.shutdown()
-        thread.join()
 
 
 def test_three_members_find_each_other(server: DnsServer, tmp_path: Path) -> None:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import contextlib
 import json
 import ssl
-import threading
 from collections.abc import Iterator
 from email.message import Message
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from typing import NamedTuple
+
+from tests.support.servers import HttpServer
 
 
 class Reply(NamedTuple):
@@ -39,10 +40,6 @@ def canned(*replies: Reply, tls: ssl.SSLContext | None = None) -> Iterator[Canne
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
-        disable_nagle_algorithm = True
-
-        def log_message(self, *_: object) -> None:
-            """It would report each attempt with gRPC on stderr, which tests compare."""
 
         def answer(self) -> None:
             body, status, headers = replies[min(len(received), len(replies) - 1)]
@@ -59,11 +56,5 @@ def canned(*replies: Reply, tls: ssl.SSLContext | None = None) -> Iterator[Canne
 
     for method in ("GET", "HEAD", "PUT", "POST", "DELETE"):
         setattr(Handler, f"do_{method}", Handler.answer)
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        if tls:
-            server.socket = tls.wrap_socket(server.socket, server_side=True)
-        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-        try:
-            yield Canned(f"{'https' if tls else 'http'}://127.0.0.1:{server.server_port}", received)
-        finally:
-            server.shutdown()
+    with HttpServer(Handler, tls) as server:
+        yield Canned(server.url, received)

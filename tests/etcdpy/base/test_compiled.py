@@ -97,9 +97,10 @@ def test_no_module_is_loaded_twice() -> None:
     """No module is loaded twice, as source and compiled, with and without compiled modules in this checkout."""
     begun = "from etcdpy.base import compiled; expected = compiled.prefer();"
     for first in ("", begun):
+        was_fresh = is_fresh()  # the background build of `make run` can finish at any moment
         done = subprocess.run([sys.executable, "-c", first + IDENTITY], cwd=ROOT, capture_output=True, text=True)
         assert (done.returncode, done.stderr) == (0, "")
-        assert done.stdout == f"{bool(first) and is_fresh()}\n"
+        assert done.stdout in {f"{bool(first) and fresh}\n" for fresh in (was_fresh, is_fresh())}
 
 
 def test_etcdpyctl_reads_snapshots_with_compiled_modules() -> None:
@@ -109,8 +110,9 @@ def test_etcdpyctl_reads_snapshots_with_compiled_modules() -> None:
         "entry_points(group='console_scripts')['etcdpyctl'].load()()"
     )
     command = [sys.executable, "-c", code, "snapshot", "status", "missing.db"]
+    was_fresh = is_fresh()
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
-    assert done.stdout == f"{is_fresh()}\n", done.stderr
+    assert done.stdout in {f"{was_fresh}\n", f"{is_fresh()}\n"}, done.stderr
 
 
 def hot_sources() -> list[Path]:

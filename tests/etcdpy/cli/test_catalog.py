@@ -3,8 +3,7 @@
 import asyncio
 import contextlib
 import subprocess
-import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 
 import consul
 import pytest
@@ -14,6 +13,7 @@ from tests.support.cluster import eventually
 from tests.support.fake_docker import FakeDocker
 from tests.support.forking import ETCDPYCTL, Forked, run
 from tests.support.ports import free_port
+from tests.support.servers import HttpServer
 
 
 @contextlib.contextmanager
@@ -70,16 +70,11 @@ class WithoutV2(BaseHTTPRequestHandler):
 
     do_GET = do_PUT = do_DELETE = respond  # noqa: N815
 
-    def log_message(self, *_):
-        pass
-
 
 @pytest.fixture(scope="module")
 def without_v2():
-    with ThreadingHTTPServer(("127.0.0.1", 0), WithoutV2) as server:
-        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-        yield f"http://127.0.0.1:{server.server_port}"
-        server.shutdown()
+    with HttpServer(WithoutV2) as server:
+        yield server.url
 
 
 @pytest.mark.parametrize(

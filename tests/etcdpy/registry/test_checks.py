@@ -9,7 +9,6 @@ import re
 import signal
 import socket
 import ssl
-import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -23,6 +22,7 @@ from tests.support.canned import Canned, Reply, canned
 from tests.support.certificates import Authority
 from tests.support.cluster import eventually
 from tests.support.ports import free_port
+from tests.support.servers import HttpServer
 
 
 def check(text: str | None, port: int, protocol: str = "tcp", timeout: float = 20.0) -> None:
@@ -34,17 +34,12 @@ class Health(http.server.BaseHTTPRequestHandler):
         self.send_response(int(self.path.partition("=")[2]))
         self.end_headers()
 
-    def log_message(self, *_: object) -> None:
-        pass
-
 
 @pytest.fixture
-def web() -> Iterator[http.server.HTTPServer]:
+def web() -> Iterator[HttpServer]:
     """A server that answers /health?status=N with this status."""
-    with http.server.HTTPServer((ADDRESS, 0), Health) as server:
-        threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}).start()
+    with HttpServer(Health) as server:
         yield server
-        server.shutdown()
 
 
 @pytest.mark.parametrize("text", ["tcp", None])
@@ -88,13 +83,13 @@ def test_the_udp_port_of_a_client_is_no_service() -> None:
 
 
 @pytest.mark.parametrize(("status", "passes"), [(200, True), (204, True), (302, False), (304, False), (503, False)])
-def test_http_needs_a_good_status(web: http.server.HTTPServer, status: int, passes: bool) -> None:
+def test_http_needs_a_good_status(web: HttpServer, status: int, passes: bool) -> None:
     text = f"http:/health?status={status}"
     if passes:
-        check(text, web.server_port)
+        check(text, web.port)
         return
     with pytest.raises(CheckFailed, match=f"/health.*: HTTP status {status}"):
-        check(text, web.server_port)
+        check(text, web.port)
 
 
 def port_of(server: Canned) -> int:
@@ -142,14 +137,14 @@ def test_a_loop_of_redirects_fails() -> None:
     assert len(server.received) == 10
 
 
-def test_all_redirects_share_one_timeout(web: http.server.HTTPServer, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_all_redirects_share_one_timeout(web: HttpServer, monkeypatch: pytest.MonkeyPatch) -> None:
     def redirect_slowly(handler: Health) -> None:
         time.sleep(0.03)
         handler.wfile.write(b"HTTP/1.1 302 Found\r\nLocation: /\r\n\r\n")
 
     monkeypatch.setattr(Health, "do_GET", redirect_slowly)
     with pytest.raises(CheckFailed, match="in time"):
-        check("http:/", web.server_port, timeout=0.1)
+        check("http:/", web.port, timeout=0.1)
 
 
 @pytest.mark.parametrize(
@@ -167,19 +162,19 @@ def test_all_redirects_share_one_timeout(web: http.server.HTTPServer, monkeypatc
     ],
 )
 def test_a_redirect_is_followed_only_on_the_checked_address_and_port(
-    web: http.server.HTTPServer, monkeypatch: pytest.MonkeyPatch, location: str, is_followed: bool
+    web: HttpServer, monkeypatch: pytest.MonkeyPatch, location: str, is_followed: bool
 ) -> None:
     def respond(handler: Health) -> None:
         asked.append(handler.path)
         handler.send_response(200 if handler.path == "/ok" else 302)
-        handler.send_header("Location", location.format(own=web.server_port, other=port_of(other)))
+        handler.send_header("Location", location.format(own=web.port, other=port_of(other)))
         handler.end_headers()
 
     asked: list[str] = []
     monkeypatch.setattr(Health, "do_GET", respond)
     outcome = contextlib.nullcontext() if is_followed else pytest.raises(CheckFailed, match="is not followed")
     with canned(Reply()) as other, outcome:
-        check("http:/", web.server_port)
+        check("http:/", web.port)
     assert (asked, other.received) == (["/", "/ok"] if is_followed else ["/"], [])
 
 
@@ -194,11 +189,11 @@ def test_https_verifies_the_certificate_on_request(tmp_path: Path, monkeypatch: 
         make_check("https:/", instance, verify=True)(20.0, lambda: False)
 
 
-def test_https_accepts_the_certificate_of_another_name(web: http.server.HTTPServer, tmp_path: Path) -> None:
+def test_https_accepts_the_certificate_of_another_name(tmp_path: Path) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*Authority(tmp_path).issue("web", hosts=("web.example.org",)).files)
-    web.socket = context.wrap_socket(web.socket, server_side=True)
-    check("https:/health?status=200", web.server_port)
+    with HttpServer(Health, context) as web:
+        check("https:/health?status=200", web.port)
 
 
 @pytest.mark.parametrize("text", ["http:/health", "https:/health"])

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 
 import pytest
@@ -12,6 +11,7 @@ from etcdpy.cli.etcdctl.command import read_options
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.etcdctl.program import GLOBAL_FLAGS, main, target_of
 from tests.support.etcdctl import etcdctl
+from tests.support.servers import HttpServer
 
 
 @pytest.fixture(autouse=True)
@@ -90,15 +90,11 @@ class Website(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(b"<html>")
 
-    def log_message(self, *_: object) -> None: ...
-
 
 @pytest.mark.parametrize("command", ["get /a", "ls", "member list"])
 def test_another_kind_of_server_is_an_error(command: str, capsys: pytest.CaptureFixture[str]) -> None:
-    with ThreadingHTTPServer(("127.0.0.1", 0), Website) as server:
-        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-        assert main(["--endpoints", f"http://127.0.0.1:{server.server_port}", *command.split()], {}) > 0
-        server.shutdown()
+    with HttpServer(Website) as server:
+        assert main(["--endpoints", server.url, *command.split()], {}) > 0
     assert "etcd" in capsys.readouterr().err
 
 

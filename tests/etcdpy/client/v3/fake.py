@@ -3,7 +3,6 @@
 import contextlib
 import socket
 import struct
-import threading
 from typing import NamedTuple
 
 import ngh2
@@ -11,6 +10,7 @@ import ngh2
 from etcdpy.base.protocol.framing import MessageReader, prefix
 from etcdpy.base.protocol.methods import METHODS
 from etcdpy.client.v3.codec import decode, encode
+from tests.support.servers import TcpServer
 
 BY_PATH = {method.path.encode(): method for method in METHODS}
 HEAD = [(b":status", b"200"), (b"content-type", b"application/grpc")]
@@ -53,12 +53,10 @@ class Asked(NamedTuple):
         self.peer.shutdown(socket.SHUT_RDWR)
 
 
-class Fake:
+class Fake(TcpServer):
     """The keyword arguments are functions for the methods, such as `Put=`. The others give empty responses."""
 
     def __init__(self, cluster=7, urls=(), max_streams=1000, port=0, **handlers):
-        self._listener = socket.create_server(("127.0.0.1", port))
-        self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
         self.cluster = cluster
         self.handlers = {
             "MemberList": lambda asked: asked.reply(members=[{"ID": 1, "clientURLs": [*urls]}]),
@@ -66,36 +64,30 @@ class Fake:
             **handlers,
         }
         self.asked = []
-        self.peers = []
         self.pings = 0
         self.half_closed = set()
         self.is_paused = False
         self._max_streams = max_streams
-        threading.Thread(target=self._accept, daemon=True).start()
+        super().__init__(self._serve, ("127.0.0.1", port))
+        self.url = f"http://127.0.0.1:{self.port}"
+        self.peers = self.connections
 
     def calls(self, name):
         return [asked for asked in self.asked if asked.name == name]
 
-    def _accept(self):
-        with contextlib.suppress(OSError):
-            while True:
-                self.peers.append(self._listener.accept()[0])
-                self.peers[-1].setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                threading.Thread(target=self._serve, args=[self.peers[-1]], daemon=True).start()
-
     def _serve(self, peer):
         engine, streams = ngh2.Connection(ngh2.Role.SERVER), {}
         engine.initiate_connection({ngh2.Setting.MAX_CONCURRENT_STREAMS: self._max_streams})
-        with contextlib.suppress(OSError, ngh2.ConnectionStateError):  # the second, after a GOAWAY
+        with contextlib.suppress(ngh2.ConnectionStateError):  # after a GOAWAY
             while data := peer.recv(1 << 16):
                 if not self.is_paused:
                     engine.receive_data(data)
                     for event in engine.events():
                         with contextlib.suppress(ngh2.StreamUnavailableError):  # its reset came in the same read
-                            self._handle(event, engine, peer, streams)
+                            self._handle_event(event, engine, peer, streams)
                     peer.sendall(engine.data_to_send())
 
-    def _handle(self, event, engine, peer, streams):
+    def _handle_event(self, event, engine, peer, streams):
         if isinstance(event, ngh2.PingReceived):
             self.pings += 1
         elif isinstance(event, ngh2.RequestReceived):
@@ -111,12 +103,6 @@ class Fake:
                 name = method.path.rpartition("/")[2]
                 self.asked.append(asked := Asked(name, fields, headers, engine, peer, event.stream_id, self.cluster))
                 self.handlers.get(name, Asked.reply)(asked)
-
-    def stop(self):
-        for one in (self._listener, *self.peers):
-            with contextlib.suppress(OSError):
-                one.shutdown(socket.SHUT_RDWR)
-            one.close()
 
 
 def in_turn(*handlers):

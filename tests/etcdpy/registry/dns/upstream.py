@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import socketserver
-import threading
 from collections.abc import Callable, Iterator
 from typing import Any, TypeAlias
 
@@ -14,7 +12,8 @@ import dns.rcode
 import dns.rrset
 
 from etcdpy.registry.dns.address import Address
-from etcdpy.testing.ports import reserved_ports
+from tests.support.ports import free_port
+from tests.support.servers import TcpServer, UdpServer
 
 Reply: TypeAlias = Callable[[dns.message.Message], list[bytes]]
 
@@ -31,16 +30,16 @@ class Upstream:
         self.missing_bytes = 0
         """With TCP, it announces this many bytes more than it sends."""
 
-    def handle_udp(self, request: Any, client: Any, _: object) -> None:
-        packet, port = request
+    def handle_udp(self, packet: bytes, client: Any) -> list[bytes]:
         self.ports.append(client[1])
-        for response in self._answer(packet):
-            port.sendto(response, client)
+        return self._answer(packet)
 
-    def handle_tcp(self, connection: Any, _: object, __: object) -> None:
+    def handle_tcp(self, connection: Any) -> None:
         self.used_tcp = True
         with connection.makefile("rb") as stream:
-            for response in self._answer(stream.read(int.from_bytes(stream.read(2)))):
+            packet = stream.read(int.from_bytes(stream.read(2)))
+        if packet:
+            for response in self._answer(packet):
                 connection.sendall((len(response) + self.missing_bytes).to_bytes(2) + response)
 
     def _answer(self, packet: bytes) -> list[bytes]:
@@ -50,30 +49,9 @@ class Upstream:
 
 @contextlib.contextmanager
 def upstream(reply: Reply) -> Iterator[Upstream]:
-    with reserved_ports(1) as (port,):
-        address = Address("127.0.0.1", port)
-        server = Upstream(address, reply)
-        with (
-            _Udp(address, server.handle_udp) as udp,  # type: ignore[arg-type]
-            _Tcp(address, server.handle_tcp) as tcp,  # type: ignore[arg-type]
-        ):
-            for one in (udp, tcp):
-                threading.Thread(target=one.serve_forever, args=(0.01,), daemon=True).start()
-            try:
-                yield server
-            finally:
-                udp.shutdown()
-                tcp.shutdown()
-
-
-class _Udp(socketserver.ThreadingUDPServer):
-    max_packet_size = 65_535
-    daemon_threads = True
-
-
-class _Tcp(socketserver.ThreadingTCPServer):
-    allow_reuse_address = True
-    daemon_threads = True
+    server = Upstream(Address("127.0.0.1", free_port()), reply)
+    with UdpServer(server.handle_udp, server.address), TcpServer(server.handle_tcp, server.address):
+        yield server
 
 
 def found(query: dns.message.Message, *records: str) -> bytes:
