@@ -42,6 +42,7 @@ from etcdpy.cli.catalog import serve_catalog
 from etcdpy.cli.daemon_output import say, start_logging
 from etcdpy.cli.dns import Settings, serve_dns
 from etcdpy.cli.etcdctl.program import AGENT_DIRECTORY
+from etcdpy.cli.paths import local_path
 from etcdpy.cli.service.flags import read_address
 from etcdpy.cli.serving import monitored, until_stopped
 from etcdpy.client import AsyncClient, EtcdError
@@ -79,7 +80,7 @@ def _parsed(parse: Callable[[str], Any]) -> Callable[[click.Context, click.Param
 def _directory_at(text: str) -> Directory:
     if sys.platform != "linux":
         raise click.ClickException("the agent needs Linux. On this system, `etcdpyctl dev` runs a cluster")
-    return Directory(Path(text).expanduser().absolute())
+    return Directory(local_path(text).expanduser().absolute())
 
 
 def _host_to_join(text: str) -> str:
@@ -222,7 +223,7 @@ def run(
     token = token or (os.environ.get("ETCDPY_TOKEN") if flags["join"] else None)
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # its memory has keys
     descriptors.raise_limit()
-    start_logging("%(asctime)s agent: %(message)s", logging.INFO)
+    start_logging("%(asctime)s agent: %(message)s", logging.INFO, has_tls_flags=False)
     for name in ("etcdpy.client", "etcdpy.registry.loading"):  # the agent says once that it has lost the cluster
         logging.getLogger(name).setLevel(logging.ERROR)
     try:

@@ -11,13 +11,21 @@ from functools import cache
 
 import click
 
+from etcdpy.cli.tls_advice import with_tls_advice
 from etcdpy.server.process.logs import STREAMS, ThreadHandler
 
 
-def start_logging(line_format: str, level: int = logging.WARNING) -> None:
+class _WithTlsAdvice(logging.Formatter):
+    def format(self, record: logging.LogRecord) -> str:
+        return with_tls_advice(super().format(record))
+
+
+def start_logging(line_format: str, level: int = logging.WARNING, *, has_tls_flags: bool = True) -> None:
     """Like `logging.basicConfig`, for stderr."""
     if not logging.getLogger().handlers:
         logging.basicConfig(level=level, format=line_format, handlers=[_handler("stderr")])
+        if has_tls_flags:
+            _handler("stderr").setFormatter(_WithTlsAdvice(line_format))
 
 
 def say(text: str, stream: str = "stderr") -> None:

@@ -14,6 +14,7 @@ import click
 from etcdpy.base import extras
 from etcdpy.base.pki.certificates import PkiError
 from etcdpy.cli.dev_layout import DEFAULT_MEMBERS, DEFAULT_PORT, Layout, prepare
+from etcdpy.cli.parameter_type import LocalPath
 from etcdpy.testing.certificates import issue_certificates
 from etcdpy.testing.cluster import PROGRAM, Member, eventually
 from etcdpy.testing.ports import HOST
@@ -30,7 +31,7 @@ LOG_LINES: Final = 10
 @click.option(
     "--dir",
     "directory",
-    type=click.Path(file_okay=False, path_type=Path),
+    type=LocalPath(file_okay=False, path_type=Path),
     default="./etcdpy-dev",
     show_default=True,
     help="Directory for certificates, data and logs. It is kept for the next start.",

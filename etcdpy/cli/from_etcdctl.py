@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 
 from etcdpy.base.golang.flags import FlagError, HelpRequested
-from etcdpy.cli import other_api
+from etcdpy.cli import other_api, strict
 from etcdpy.cli.etcdctl import program
-from etcdpy.cli.etcdctl.command import BAD_ARGUMENTS, Command, Options, read_options, take_flags
+from etcdpy.cli.etcdctl.command import BAD_ARGUMENTS, Command, Options, read_options
 from etcdpy.cli.etcdctl.connection import Connection
 from etcdpy.client.errors import EtcdError, KeyNotFound, NoV2Api
 
@@ -19,15 +18,17 @@ def run(name: str, global_words: Sequence[str], words: Sequence[str], environmen
     command, _ = program.find(name.split())
     assert command is not None
     try:
-        later, words = _take_global_flags(name, command, words)
+        later, options = strict.parse(name, command, words)
         flags = read_options(program.GLOBAL_FLAGS, [*global_words, *later], anywhere=False)
-        options = program.options_of(command, words)
-        etcd = Connection(program.target_of(flags, environment, in_checkout=True), flags["output"] or "simple")
+        strict.check_format(name, command.formats, flags["output"] or "simple")
+        etcd = program.connection_for(name, flags, environment, in_checkout=True)
+        strict.check_argument_count(name, command, options.arguments)
     except HelpRequested:
         print(_help(name, command))
         return 0
     except FlagError as error:
-        print(f"{_help(name, command)}\n\nError: {error}", file=sys.stderr)
+        usage = f"Usage: etcdpyctl {name} [OPTIONS] {command.arguments}".rstrip()
+        print(f"{usage}\nSee 'etcdpyctl {name} --help'.\n\nError: {error}", file=sys.stderr)
         return BAD_ARGUMENTS
     except ValueError as error:
         print(error, file=sys.stderr)
@@ -47,10 +48,7 @@ def _perform(name: str, command: Command, etcd: Connection, options: Options) ->
             errors.append(error)
             raise
 
-    has_advice = other_api.tell_if_meant_for_v3(name, options.arguments)
     code = program.perform(command._replace(run=run), etcd, options, name)
-    if has_advice:
-        return code
     if name == "ls" and code == 0:
         other_api.tell_if_only_v3_has(etcd.target, options.arguments[0] if options.arguments else "/")
     for error in errors:
@@ -59,15 +57,6 @@ def _perform(name: str, command: Command, etcd: Connection, options: Options) ->
         elif isinstance(error, NoV2Api) and name in program.MODULES:
             print(other_api.WITHOUT_V2, file=sys.stderr)
     return code
-
-
-def _take_global_flags(name: str, command: Command, words: Sequence[str]) -> tuple[list[str], list[str]]:
-    """Two things only look like them: the value in `set /options --debug`, and the flags of `exec-watch`'s command."""
-    with suppress(FlagError):
-        if "<value>" in command.arguments and len(read_options(command.flags, words).arguments) == 2:
-            return [], [*words]
-    wanted = [flag for flag in program.GLOBAL_FLAGS if flag.names[0] != "version"]
-    return take_flags(wanted, words, others=command.flags, arguments=1 if name == "exec-watch" else None)
 
 
 def _help(name: str, command: Command) -> str:

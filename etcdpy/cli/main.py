@@ -16,7 +16,7 @@ from typing import Final
 
 from etcdpy import __version__
 from etcdpy.base.golang.flags import FlagError
-from etcdpy.cli import from_etcdctl, subjects
+from etcdpy.cli import from_etcdctl, strict, subjects
 from etcdpy.cli.etcdctl import program
 from etcdpy.cli.etcdctl.command import UNKNOWN_COMMAND, read_options, take_flags
 from etcdpy.cli.subjects import command_names
@@ -71,11 +71,15 @@ def run_etcdpyctl(arguments: list[str], environment: Mapping[str, str]) -> int:
     if subjects.is_group(name):
         return _explain(name, rest)
     if name in subjects.OWN_COMMANDS:
-        from etcdpy.cli.more import commands
+        from etcdpy.cli.more import commands, forwarded_flags
 
         if name.startswith("v3 "):  # these commands read all flags themselves, by the rules of etcdctl for v3
             commands.main([*name.split(), *global_words, *rest], prog_name="etcdpyctl")
-        commands.main([*name.split(), *rest], prog_name="etcdpyctl", obj=flags)
+        try:
+            forwarded = forwarded_flags(name, flags)
+        except FlagError as error:
+            return _refuse(str(error))
+        commands.main([*name.split(), *forwarded, *rest], prog_name="etcdpyctl", obj=flags)
     return from_etcdctl.run(name, global_words, rest, environment)
 
 
@@ -100,9 +104,9 @@ def _explain(group: str, rest: list[str]) -> int:
     from etcdpy.cli import help
 
     is_of_etcdctl = not group or group in program.GROUPS
-    if rest and rest[0] not in ("-h", "--h", "-help", "--help"):
-        if not group and rest[0].startswith("-"):
-            return _refuse(f"flag provided but not defined: {rest[0].partition('=')[0]}")
+    if rest and rest[0] not in strict.HELP_FLAGS:
+        if rest[0].startswith("-"):
+            return _refuse(strict.unknown_flag(rest[0], program.GLOBAL_FLAGS))
         print(help.of_unknown(group, rest[0]), file=sys.stderr)
         return UNKNOWN_COMMAND if is_of_etcdctl else INVALID_COMMAND_LINE
     is_asked_for = bool(rest) or is_of_etcdctl

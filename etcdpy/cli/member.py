@@ -13,9 +13,10 @@ from etcdpy.cli.connecting import with_connection_flags
 from etcdpy.cli.etcdctl.command import Options
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.etcdctl.program import target_of
+from etcdpy.cli.parameter_type import LocalPath
 from etcdpy.client.tls import make_context
 
-_directory = click.Path(path_type=Path, exists=True, file_okay=False)
+_directory = LocalPath(path_type=Path, exists=True, file_okay=False)
 
 
 member = click.Group("member")

@@ -13,6 +13,7 @@ from etcdpy.cli.clients import async_client_of
 from etcdpy.cli.connecting import connects
 from etcdpy.cli.daemon_output import say
 from etcdpy.cli.etcdctl.connection import Target
+from etcdpy.cli.parameter_type import LocalPath
 from etcdpy.mirror.accounts import ROOT
 from etcdpy.mirror.cut_over import Outcome
 from etcdpy.mirror.mirror import Mirror
@@ -41,7 +42,7 @@ def _checked_keys(_: click.Context, __: click.Parameter, keys: tuple[str, ...]) 
 )
 @click.option(
     "--passwords-file",
-    type=click.Path(dir_okay=False, path_type=Path),
+    type=LocalPath(dir_okay=False, path_type=Path),
     help="Users get new passwords, which are written to this file as NAME:PASSWORD.",
 )
 @connects

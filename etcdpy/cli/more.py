@@ -9,7 +9,12 @@ from typing import Final
 import click
 
 from etcdpy.base.extras import advice, missing
+from etcdpy.base.golang.flags import FlagError
 from etcdpy.base.system import IS_UNIX, NEEDS_UNIX
+from etcdpy.cli import strict
+from etcdpy.cli.etcdctl.command import Options
+from etcdpy.cli.flags import CONNECTION_FLAGS
+from etcdpy.cli.tls_advice import with_tls_advice
 
 MODULES: Final = {
     "v3": "v3",
@@ -34,6 +39,7 @@ MODULES: Final = {
 OF_REGISTRY: Final = ("catalog", "dns", "registrar", "service")
 ONLY_ON_UNIX: Final = ("dev", "lock", "v3.lock", "service.run")
 """The modules that control other processes with signals."""
+SELECT_A_CLUSTER: Final = ("endpoints", "endpoint", "peers", "discovery-srv")
 
 
 class Commands(click.Group):
@@ -51,6 +57,10 @@ class Commands(click.Group):
             is_function = error.param is not None and isinstance(error.param.type, click.types.FuncParamType)
             if is_function and isinstance(error.__context__, ValueError) and not error.__suppress_context__:
                 raise click.BadParameter(str(error.__context__), error.ctx, error.param) from None
+            raise
+        except click.ClickException as error:
+            if (advised := with_tls_advice(error.message)) != error.message:
+                raise click.ClickException(advised) from None
             raise
 
     def list_commands(self, context: click.Context) -> list[str]:
@@ -88,3 +98,32 @@ def _unavailable(name: str, reason: str) -> click.Command:
 
 
 commands = Commands("etcdpyctl", MODULES)
+
+
+def forwarded_flags(name: str, flags: Options) -> list[str]:
+    """Check the global flags that precede a command, and return the output format in that command's own spelling.
+    Raises FlagError if ignoring a flag would give a wrong result."""
+    command = _find(name)
+    if command.context_settings.get("ignore_unknown_options"):  # it is unavailable, and says why
+        return []
+    options = {word for parameter in command.params for word in parameter.opts}
+    unused = [] if "--endpoints" in options else [flag for flag in CONNECTION_FLAGS if flags[flag]]
+    for flag in unused:
+        if name.startswith("agent ") and flag in SELECT_A_CLUSTER:
+            raise FlagError(f"`{name}` doesn't accept --{flag}: it acts on the cluster of this host's agent (--dir)")
+        strict.warn_of_unused_flag(name, f"--{flag}")
+    if flags["output"] in ("", "simple"):
+        return []
+    if "--write-out" in options:
+        return ["--write-out", flags["output"]]
+    strict.check_format(name, ("simple", "json") if "--json" in options else ("simple",), flags["output"])
+    return ["--json"]
+
+
+def _find(name: str) -> click.Command:
+    command: click.Command | None = commands
+    for word in name.split():
+        if isinstance(command, click.Group):
+            command = command.get_command(click.Context(command), word)
+    assert command is not None
+    return command

@@ -45,13 +45,15 @@ def tell_if_v2_has(target: Target, key: str) -> None:
         _tell(*found, canonical(key))
 
 
-def tell_if_meant_for_v3(command: str, arguments: Sequence[str]) -> bool:
-    """A command for v2 ignores unknown flags after its key, as in `etcdctl`. Returns whether it has told anything."""
+def advice_if_meant_for_v3(command: str, arguments: Sequence[str]) -> str | None:
+    """Suggest the v3 command if a v2 command was given one of v3's flags."""
     flags = [one for one in arguments if one in FLAGS_OF_V3]
-    if not (flags and command in WITH_RANGES and sys.stderr.isatty()):
-        return False
-    _tell(f"{flags[0]} is only for v3", "v3", WITH_RANGES[command], *arguments)
-    return True
+    if not flags or command not in WITH_RANGES:
+        return None
+    advice = f"{flags[0]} is a flag of `etcdpyctl v3 {WITH_RANGES[command]}`. The two APIs have separate keys."
+    if sys.stderr.isatty():
+        advice += f"\nTry: {shlex.join(['etcdpyctl', 'v3', WITH_RANGES[command], *arguments])}"
+    return advice
 
 
 def _in_v2(target: Target, key: str) -> tuple[str, str] | None:

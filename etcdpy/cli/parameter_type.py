@@ -1,10 +1,12 @@
-"""`click.ParamType[T]` for all supported versions of click. Before 8.4, the class takes no type argument."""
+"""Parameter types: local paths, and a generic `click.ParamType[T]`, which click lacks before 8.4."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 import click
+
+from etcdpy.cli.paths import local_path
 
 if TYPE_CHECKING:
     from click import ParamType as ParamType
@@ -13,3 +15,28 @@ else:
 
     class ParamType(click.ParamType, Generic[Value]):
         pass
+
+
+class LocalPath(click.Path):
+    """Rejects URLs and `-`."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        _require_local(value)
+        return super().convert(value, param, ctx)
+
+
+class LocalFile(click.File):
+    """Rejects URLs. `-` is standard input or output."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        if value != "-":
+            _require_local(value)
+        return super().convert(value, param, ctx)
+
+
+def _require_local(value: object) -> None:
+    if isinstance(value, str):
+        try:
+            local_path(value)
+        except ValueError as error:
+            raise click.BadParameter(str(error)) from None

@@ -25,6 +25,7 @@ from etcdpy.base.pki.files import (
     replace_certificate,
     write_pair,
 )
+from etcdpy.cli.parameter_type import LocalPath
 
 AUTHORITY_DAYS = 3650
 LEAF_DAYS = 365
@@ -32,7 +33,7 @@ LEAF_DAYS = 365
 _directory = click.option(
     "--dir",
     "directory",
-    type=click.Path(path_type=Path),
+    type=LocalPath(path_type=Path),
     default=Path("pki"),
     show_default=True,
     help="Directory of the certificates.",
@@ -95,7 +96,7 @@ def issue(kind: str, names: Sequence[str], hosts: Sequence[str], directory: Path
 
 
 @pki.command()
-@click.argument("files", nargs=-1, required=True, metavar="FILE...", type=click.Path(path_type=Path))
+@click.argument("files", nargs=-1, required=True, metavar="FILE...", type=LocalPath(path_type=Path))
 @_directory
 @click.option("--days", type=_DAYS, help="Days until they expire [default: as before].")
 def renew(files: Sequence[Path], directory: Path, days: int | None) -> None:
@@ -126,7 +127,7 @@ def _renewal(authority: KeyPair, path: Path, days: int | None) -> tuple[x509.Cer
 
 
 @pki.command()
-@click.argument("files", nargs=-1, metavar="[FILE...]", type=click.Path(path_type=Path))
+@click.argument("files", nargs=-1, metavar="[FILE...]", type=LocalPath(path_type=Path))
 @_directory
 def show(files: Sequence[Path], directory: Path) -> None:
     """Show the purpose and the expiry of certificates.

@@ -19,6 +19,7 @@ from etcdpy.cli.clients import client_of
 from etcdpy.cli.connecting import given_connection_flags
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.etcdctl.snapshot_terminal import progress_line
+from etcdpy.cli.paths import COPY_WITH_RCLONE, local_path
 from etcdpy.cli.revert_space import NeededSpace
 from etcdpy.cli.tree import printable
 from etcdpy.client import EtcdError, Member
@@ -87,9 +88,10 @@ def _moment(text: str) -> tuple[str, int]:
 
 
 def _source(text: str) -> Path:
+    path = local_path(text, COPY_WITH_RCLONE)
     if not os.path.exists(text):  # also if it is empty, as from an unset variable
         raise click.BadParameter(f"{text!r}: no such file or folder, or no permission to reach it")
-    return Path(text)
+    return path
 
 
 def require_terminal(*, dry_run: bool, yes: bool) -> None:

@@ -18,6 +18,7 @@ from etcdpy.cli.clients import async_client_of, client_of
 from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.exported_keys import read_nodes
+from etcdpy.cli.parameter_type import LocalFile
 from etcdpy.client import Node
 from etcdpy.client.flow import now
 from etcdpy.mirror.changes import Change, Write
@@ -29,7 +30,7 @@ from etcdpy.mirror.writing import make, make_all
 @click.command("export")
 @click.argument("key", default="/")
 @click.option(
-    "-o", "--output", type=click.File("wb", lazy=True), default="-", help="The file. By default, write to stdout."
+    "-o", "--output", type=LocalFile("wb", lazy=True), default="-", help="The file. By default, write to stdout."
 )
 @connects
 def export_(target: Target, key: str, output: IO[bytes]) -> None:
@@ -53,7 +54,7 @@ def export_(target: Target, key: str, output: IO[bytes]) -> None:
 
 
 @click.command("import")
-@click.argument("file", type=click.File("rb"), default="-")
+@click.argument("file", type=LocalFile("rb"), default="-")
 @connects
 def import_(target: Target, file: IO[bytes]) -> None:
     """Write the keys from an exported file to the cluster.

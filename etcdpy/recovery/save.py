@@ -1,16 +1,18 @@
-"""Saves a snapshot of a running cluster to a file, in either format."""
+"""Saves a snapshot of a running cluster to a file or a stream, in either format."""
 
 from __future__ import annotations
 
 import base64
 import json
+import shutil
 import ssl
+import tempfile
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException, HTTPResponse
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final
 
 from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.endpoints import Endpoint
@@ -53,7 +55,7 @@ def save(
     endpoints: Sequence[str],
     tls: ssl.SSLContext | None,
     user: tuple[str, str] | None,
-    file: Path,
+    file: Path | BinaryIO,
     progress: Callable[[str, int], object],
     *,
     for_etcd: bool = False,
@@ -63,13 +65,17 @@ def save(
     the endpoint and the number of bytes received so far. `for_etcd` asks for etcd's format. Raises CannotSave,
     ValueError for an invalid endpoint, and OSError if the file can't be written.
 
-    A member without a majority may lack acknowledged writes. So it is the last resort, and `warn` is told."""
+    A member without a majority may lack acknowledged writes. So it is the last resort, and `warn` is told.
+
+    A stream can't take bytes back, so it receives the snapshot from a temporary file, after verification. That also
+    keeps a slow reader from holding up the member."""
+    path = file if isinstance(file, Path) else Path(tempfile.gettempdir(), "etcdpy-snapshot")
     reasons = []
     attempts = deque((Endpoint(url), len(endpoints) == 1) for url in endpoints)
     while attempts:
         endpoint, is_last_resort = attempts.popleft()
         try:
-            with Download(file) as download:
+            with Download(path) as download:
                 progress(endpoint.url, 0)
                 for piece in _pieces(endpoint, tls, user, for_etcd, warn if is_last_resort else None):
                     download.write(piece)
@@ -78,7 +84,7 @@ def save(
                 if for_etcd and not is_from_etcd(received):
                     raise _NoSnapshot("this member can't send etcd's format: upgrade it")
                 status = read_status(received)
-                download.keep()
+                _deliver(download, file)
                 return status
         except _Stale:
             attempts.append((endpoint, True))
@@ -89,6 +95,15 @@ def save(
             if reason.is_final:
                 break
     raise CannotSave("; ".join(reasons))
+
+
+def _deliver(download: Download, file: Path | BinaryIO) -> None:
+    if isinstance(file, Path):
+        download.keep()
+        return
+    with open(download.readable(), "rb") as verified:
+        shutil.copyfileobj(verified, file)
+    file.flush()
 
 
 def _pieces(

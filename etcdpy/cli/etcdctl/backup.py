@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 from etcdpy.cli.etcdctl.command import Command, Failure, Flag, Options
 from etcdpy.cli.etcdctl.connection import Connection
 
@@ -14,13 +12,14 @@ def backup(_: Connection, options: Options) -> None:
     from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
     from etcdpy.recovery.backup import CannotBackUp, back_up
 
-    paths = [Path(options[name]) if options[name] else None for name in ("wal-dir", "backup-wal-dir")]
-    for name in ("data-dir", "backup-dir"):
-        if not options[name]:
-            raise Failure(1, f"--{name} is needed")
+    data_dir, backup_dir = options.path("data-dir"), options.path("backup-dir")
+    if data_dir is None:
+        raise Failure(1, "--data-dir is needed")
+    if backup_dir is None:
+        raise Failure(1, "--backup-dir is needed")
     logging.getLogger("cluster.storage.wal").setLevel(logging.ERROR)  # a running member's log may end within a record
     try:
-        back_up(Path(options["data-dir"]), paths[0], Path(options["backup-dir"]), paths[1])
+        back_up(data_dir, options.path("wal-dir"), backup_dir, options.path("backup-wal-dir"))
     except (CannotBackUp, DataCorrupt, DiskFull, StorageFailed, OSError) as error:
         raise Failure(1, str(error)) from None
 

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 from posixpath import normpath
 from typing import Any, Final, NamedTuple, NoReturn
 
 from etcdpy.base.golang.duration import parse_duration
 from etcdpy.base.golang.flags import flags_first, invalid, parse_flags
 from etcdpy.cli.etcdctl.connection import Connection
+from etcdpy.cli.paths import local_path
 
 BAD_ARGUMENTS: Final = 1
 BAD_CONNECTION: Final = 2
@@ -69,6 +71,13 @@ class Options:
             refuse("key required")
         return canonical(self.arguments[0])
 
+    def path(self, name: str) -> Path | None:
+        """The value of a flag that names a local file or directory. None if the flag isn't given."""
+        try:
+            return local_path(self[name]) if self[name] else None
+        except ValueError as error:
+            raise Failure(BAD_ARGUMENTS, f"Error: --{name} {error}") from None
+
 
 def canonical(path: str) -> str:
     """Without `//`, `.` and `..`. A slash at the end stays."""
@@ -85,6 +94,8 @@ class Command(NamedTuple):
     arguments: str = ""
     flags: Sequence[Flag] = ()
     global_flags_anywhere: bool = False
+    formats: Sequence[str] = ()
+    """The output formats that it supports. Empty if it prints no data, only a confirmation."""
 
 
 def read_options(flags: Sequence[Flag], arguments: Sequence[str], *, anywhere: bool = True) -> Options:

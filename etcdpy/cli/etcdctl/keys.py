@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from etcdpy.cli.etcdctl.command import Command, Failure, Flag, Options, refuse
 from etcdpy.cli.etcdctl.connection import Connection
-from etcdpy.cli.etcdctl.output import print_answer, put
+from etcdpy.cli.etcdctl.output import KEY_FORMATS, print_answer, put
 
 TTL = Flag(("ttl",), int, "key time-to-live in seconds")
 SORT = Flag(("sort",), bool, "returns result in sorted order")
@@ -104,15 +105,17 @@ def _remove(etcd: Connection, key: str, parameters: dict[str, Any]) -> None:
         print_answer(answer, etcd.output)
 
 
+_key_command = partial(Command, formats=KEY_FORMATS)
+
 COMMANDS = {
-    "mk": Command(
+    "mk": _key_command(
         mk,
         "make a new key with a given value",
         "<key> <value>",
         (Flag(("in-order",), bool, "create in-order key under directory <key>"), TTL),
     ),
-    "mkdir": Command(_make_directory("false"), "make a new directory", "<key>", (TTL,)),
-    "rm": Command(
+    "mkdir": _key_command(_make_directory("false"), "make a new directory", "<key>", (TTL,)),
+    "rm": _key_command(
         rm,
         "remove a key or a directory",
         "<key>",
@@ -123,9 +126,9 @@ COMMANDS = {
             Flag(("with-index",), int, "previous index"),
         ),
     ),
-    "rmdir": Command(rmdir, "removes the key if it is an empty directory or a key-value pair", "<key>"),
-    "get": Command(get, "retrieve the value of a key", "<key>", (SORT, QUORUM)),
-    "ls": Command(
+    "rmdir": _key_command(rmdir, "removes the key if it is an empty directory or a key-value pair", "<key>"),
+    "get": _key_command(get, "retrieve the value of a key", "<key>", (SORT, QUORUM)),
+    "ls": _key_command(
         ls,
         "retrieve a directory",
         "[key]",
@@ -136,7 +139,7 @@ COMMANDS = {
             QUORUM,
         ),
     ),
-    "set": Command(
+    "set": _key_command(
         set_,
         "set the value of a key",
         "<key> <value>",
@@ -146,9 +149,9 @@ COMMANDS = {
             Flag(("swap-with-index",), int, "previous index"),
         ),
     ),
-    "setdir": Command(
+    "setdir": _key_command(
         _make_directory(None), "create a new directory or update an existing directory TTL", "<key>", (TTL,)
     ),
-    "update": Command(update, "update an existing key with a given value", "<key> <value>", (TTL,)),
-    "updatedir": Command(_make_directory("true"), "update an existing directory", "<key> <value>", (TTL,)),
+    "update": _key_command(update, "update an existing key with a given value", "<key> <value>", (TTL,)),
+    "updatedir": _key_command(_make_directory("true"), "update an existing directory", "<key> <value>", (TTL,)),
 }

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
+from etcdpy.cli.clients import v3_client_of
 from etcdpy.cli.etcdctl.command import NOT_HEALTHY, Command, Failure, Flag, Options
 from etcdpy.cli.etcdctl.connection import Connection
 from etcdpy.cli.member_urls import MemberUrls
@@ -23,6 +25,11 @@ def _members(etcd: Connection) -> list[dict[str, Any]]:
 def list_members(etcd: Connection, options: Options) -> None:
     if options.arguments:
         raise Failure(1, "No arguments accepted")
+    if etcd.output != "simple" and options.program != "etcdctl":  # etcdctl for v2 ignores the format
+        from etcdpy.cli.v3.output import FORMATS, show
+
+        show(FORMATS[etcd.output](hex=False).members(_v3_member_list(etcd)))
+        return
     members = _members(etcd)
     try:
         leader = etcd.run(membership.leader(etcd.session))["id"]
@@ -35,6 +42,15 @@ def list_members(etcd: Connection, options: Options) -> None:
             continue
         clients, leads = ",".join(member["clientURLs"]), str(member["id"] == leader).lower()
         print(f"{member['id']}: name={member['name']} peerURLs={peers} clientURLs={clients} isLeader={leads}")
+
+
+def _v3_member_list(etcd: Connection) -> dict[str, Any]:
+    """Fetch a MemberList response. Where only v2 answers, it is built from v2's list, and `isLearner` is unknown."""
+    listing = etcd.run(membership.listing(etcd.session))
+    with suppress(EtcdError), v3_client_of(etcd.target) as client:
+        return client.call("Cluster.MemberList")
+    members = [{"ID": int(member.pop("id"), 16), "isLearner": None, **member} for member in listing.members]
+    return {"header": {"cluster_id": listing.cluster_id}, "members": members}
 
 
 def add(etcd: Connection, options: Options) -> None:
@@ -130,10 +146,11 @@ COMMANDS = {
         "check the health of the etcd cluster",
         "",
         (Flag(("forever", "f"), bool, "forever check the health every 10 second until CTRL+C"),),
+        formats=("simple",),
     )
 }
 MEMBER = {
-    "list": Command(list_members, "enumerate existing cluster members"),
+    "list": Command(list_members, "enumerate existing cluster members", formats=("simple", "table", "json", "fields")),
     "add": Command(add, "add a new member to the etcd cluster", "<name> <peerURL>"),
     "remove": Command(remove, "remove an existing member from the etcd cluster", "<memberID>"),
     "update": Command(update, "update an existing member in the etcd cluster", "<memberID> <peerURLs>"),

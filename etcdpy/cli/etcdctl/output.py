@@ -10,6 +10,7 @@ from typing import Any, Final
 from etcdpy.base.golang.json_string import quote
 from etcdpy.client.http import Answer
 
+KEY_FORMATS: Final = ("simple", "extended", "json")
 UNITS: Final = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
 
 

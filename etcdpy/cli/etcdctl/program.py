@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from contextlib import redirect_stdout, suppress
 from importlib import import_module
 from pathlib import Path
 from typing import Any, Final
@@ -25,6 +25,7 @@ from etcdpy.cli.etcdctl.command import (
     take_flags,
 )
 from etcdpy.cli.etcdctl.connection import Connection, Target, ask_password, describe
+from etcdpy.cli.tls_advice import with_tls_advice
 from etcdpy.client.errors import EtcdError, Unavailable
 from etcdpy.client.session import MEMBERS
 
@@ -155,6 +156,12 @@ def _seconds_in(environment: Mapping[str, str]) -> float | None:
     return None
 
 
+def connection_for(name: str, flags: Options, environment: Mapping[str, str], *, in_checkout: bool) -> Connection:
+    """As in etcdctl, the password prompt goes to stdout, unless a snapshot may follow it there."""
+    with redirect_stdout(sys.stderr if name == "snapshot save" else sys.stdout):
+        return Connection(target_of(flags, environment, in_checkout=in_checkout), flags["output"] or "simple")
+
+
 def options_of(command: Command, words: Sequence[str]) -> Options:
     """The commands of API 3 take their flags anywhere. The others have the rules of etcdctl's older parser."""
     if not command.global_flags_anywhere:
@@ -181,7 +188,7 @@ def _run(flags: Options, environment: Mapping[str, str]) -> int:
             later = read_options(GLOBAL_FLAGS, words, anywhere=False)
             flags = flags.replaced({flag.names[0]: later[flag.names[0]] or None for flag in GLOBAL_FLAGS})
         options = options_of(command, rest)
-        etcd = Connection(target_of(flags, environment, in_checkout=False), flags["output"] or "simple")
+        etcd = connection_for(name, flags, environment, in_checkout=False)
     except HelpRequested:
         print(_help(name, command))
         return 0
@@ -204,10 +211,10 @@ def perform(command: Command, etcd: Connection, options: Options, name: str) -> 
         command.run(etcd, options)
     except Failure as failure:
         if str(failure):
-            print(failure, file=sys.stderr)
+            print(with_tls_advice(str(failure)), file=sys.stderr)
         return failure.code
     except Unavailable as error:
-        print(_unavailable(error), file=sys.stderr)
+        print(with_tls_advice(_unavailable(error)), file=sys.stderr)
         if etcd.target.learns and name != "cluster-health" and _reaches_nobody(etcd, error):
             return BAD_CONNECTION
         return SERVER_ERROR if is_about_keys else BAD_ARGUMENTS

@@ -5,10 +5,11 @@ from __future__ import annotations
 import json
 import shlex
 import sys
+import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, BinaryIO, Final
 
 from etcdpy.cli.etcdctl.command import Command, Failure, Flag, Options
 from etcdpy.cli.etcdctl.connection import Connection
@@ -22,10 +23,14 @@ if TYPE_CHECKING:
     from etcdpy.recovery.snapshot_file import Status
 
 DEFAULT_PEER_URL: Final = "http://localhost:2380"
+STDOUT_NAMES: Final = ("-", "/dev/stdout", "/dev/fd/1", "/proc/self/fd/1")
 
 
 def save(etcd: Connection, options: Options) -> None:
-    file = only_path(options)
+    to_stdout = len(options.arguments) == 1 and options.arguments[0] in STDOUT_NAMES
+    file = None if to_stdout else only_path(options)
+    if to_stdout and sys.stdout.isatty():
+        raise Failure(1, "Error: a snapshot is binary data, and stdout is a terminal. Redirect it, or give a file name")
     if options["format"] not in ("", "etcdpy", "etcd"):
         raise Failure(1, f"Error: unsupported --format {options['format']}: choose etcdpy or etcd")
     for_etcd = options["format"] == "etcd"
@@ -36,12 +41,28 @@ def save(etcd: Connection, options: Options) -> None:
         tls = make_context(target.ca, target.cert, target.key)
         user = None if target.user is None else (target.user, target.password or "")
         try:
-            status = save_snapshot(target.endpoints, tls, user, file, _show_progress, for_etcd=for_etcd, warn=_warn)
+            with _destination(file) as output:
+                status = save_snapshot(
+                    target.endpoints, tls, user, output, _show_progress, for_etcd=for_etcd, warn=_warn
+                )
         except OSError as error:
-            raise Failure(1, f"Error: cannot write {file}: {error.strerror or error}") from None
+            place = file or f"the snapshot to stdout, or its temporary copy to {tempfile.gettempdir()} (TMPDIR)"
+            raise Failure(1, f"Error: cannot write {place}: {error.strerror or error}") from None
     position = f"{'revision' if for_etcd else 'index'} {status.revision}"
     print(f"{status.keys} keys, {size(status.bytes)}, {position}", file=sys.stderr)
-    print(f"Snapshot saved at {options.arguments[0]}")
+    if to_stdout:
+        print("Snapshot written to stdout", file=sys.stderr)
+    else:
+        print(f"Snapshot saved at {options.arguments[0]}")
+
+
+def _destination(file: Path | None) -> AbstractContextManager[Path | BinaryIO]:
+    """A regular file is replaced atomically. A pipe or a device must be written to instead. None means stdout."""
+    if file is None:
+        return nullcontext(sys.stdout.buffer)
+    if file.is_fifo() or file.is_char_device():
+        return file.open("wb")
+    return nullcontext(file)
 
 
 def _warn(text: str) -> None:
@@ -114,9 +135,8 @@ FORMS: Final[dict[str, Callable[[Status], str]]] = {
 def restore(_: Connection, options: Options) -> None:
     file = only_path(options)
     initial = _initial_cluster(options)
-    data_dir = Path(options["data-dir"] or f"{initial.name}.etcd")
-    wal_dir = Path(options["wal-dir"]) if options["wal-dir"] else None
-    source_wal_dir = Path(options["source-wal-dir"]) if options["source-wal-dir"] else None
+    data_dir = options.path("data-dir") or Path(f"{initial.name}.etcd")
+    wal_dir, source_wal_dir = options.path("wal-dir"), options.path("source-wal-dir")
     report: list[str] = []
     bump, verifies = options["bump-revision"], not options["skip-hash-check"]
     if bool(bump) != options["mark-compacted"]:
@@ -205,7 +225,7 @@ def _initial_cluster(options: Options) -> InitialCluster:
 SNAPSHOT: Final = {
     "save": Command(
         save,
-        "store a snapshot of the cluster in a file",
+        "store a snapshot of the cluster in a file, or write it to stdout if FILE is -",
         "FILE",
         (Flag(("format",), str, "etcdpy, or etcd for a file that etcd's tools restore too (default: etcdpy)"),),
         global_flags_anywhere=True,
@@ -228,12 +248,14 @@ SNAPSHOT: Final = {
             Flag(("prefix",), str, "only keys that begin with this"),
             Flag(("since",), Value, "only from this time on, such as '1h ago'"),
         ),
+        formats=("simple", "json"),
         global_flags_anywhere=True,
     ),
     "status": Command(
         status,
         "check a snapshot file of etcdpy or etcd, or show the times that a folder can restore",
         "FILE|FOLDER",
+        formats=tuple(FORMS),
         global_flags_anywhere=True,
     ),
     "restore": Command(

@@ -16,6 +16,7 @@ from etcdpy.cli.etcdctl.command import Failure, Options
 from etcdpy.cli.etcdctl.connection import Connection
 from etcdpy.cli.etcdctl.output import table
 from etcdpy.cli.etcdctl.snapshot_terminal import one_line_errors, only_path, progress_line
+from etcdpy.cli.tls_advice import with_tls_advice
 from etcdpy.client.tls import make_context
 from etcdpy.recovery.moments import SECOND, now, parse, parse_length, show
 
@@ -58,7 +59,7 @@ def _keep(text: str = "168h") -> int:
 
 def _log_line(text: str) -> None:
     erase = "\r\033[K" if sys.stderr.isatty() else ""
-    say(f"{erase}{show(now())} {text}")
+    say(f"{erase}{show(now())} {with_tls_advice(text)}")
 
 
 def _serve_metrics(address: str, follower: Follower) -> None:

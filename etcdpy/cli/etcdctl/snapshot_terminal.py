@@ -10,6 +10,7 @@ from pathlib import Path
 
 from etcdpy.cli.etcdctl.command import Failure, Options
 from etcdpy.cli.etcdctl.output import size
+from etcdpy.cli.paths import COPY_WITH_RCLONE, local_path
 
 
 def only_path(options: Options) -> Path:
@@ -17,7 +18,10 @@ def only_path(options: Options) -> Path:
     if len(options.arguments) != 1 or not options.arguments[0]:
         given = ", ".join(map(repr, options.arguments)) or "none"
         raise Failure(1, f"Error: this command needs exactly one file name, but got {given}")
-    return Path(options.arguments[0])
+    try:
+        return local_path(options.arguments[0], COPY_WITH_RCLONE)
+    except ValueError as error:
+        raise Failure(1, f"Error: {error}") from None
 
 
 @contextmanager

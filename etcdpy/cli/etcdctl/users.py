@@ -163,8 +163,8 @@ def _switch(etcd: Connection, options: Options, method: str, state: str) -> None
 
 USER = {
     "add": Command(add_user, "add a new user for the etcd cluster", "<user>"),
-    "get": Command(get_user, "get details for a user", "<user>"),
-    "list": Command(list_users, "list all current users"),
+    "get": Command(get_user, "get details for a user", "<user>", formats=("simple",)),
+    "list": Command(list_users, "list all current users", formats=("simple",)),
     "remove": Command(remove_user, "remove a user for the etcd cluster", "<user>"),
     "grant": Command(grant_roles, "grant roles to an etcd user", "<user>", (ROLES,)),
     "revoke": Command(revoke_roles, "revoke roles for an etcd user", "<user>", (ROLES,)),
@@ -183,8 +183,8 @@ def _access(verb: str) -> tuple[Flag, ...]:
 
 ROLE = {
     "add": Command(add_role, "add a new role for the etcd cluster", "<role>"),
-    "get": Command(get_role, "get details for a role", "<role>"),
-    "list": Command(list_roles, "list all roles"),
+    "get": Command(get_role, "get details for a role", "<role>", formats=("simple",)),
+    "list": Command(list_roles, "list all roles", formats=("simple",)),
     "remove": Command(remove_role, "remove a role from the etcd cluster", "<role>"),
     "grant": Command(grant_path, "grant path matches to an etcd role", "<role>", _access("granted")),
     "revoke": Command(revoke_path, "revoke path matches for an etcd role", "<role>", _access("revoked")),

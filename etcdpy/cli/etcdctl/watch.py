@@ -10,7 +10,7 @@ from datetime import UTC
 
 from etcdpy.cli.etcdctl.command import Command, Failure, Flag, Options, refuse
 from etcdpy.cli.etcdctl.connection import Connection
-from etcdpy.cli.etcdctl.output import print_event, put
+from etcdpy.cli.etcdctl.output import KEY_FORMATS, print_event, put
 from etcdpy.client import Event, Node, Resync
 from etcdpy.client.errors import from_body
 from etcdpy.client.http import Request
@@ -117,6 +117,7 @@ COMMANDS = {
             AFTER,
             Flag(("recursive", "r"), bool, "returns all values for key and child keys"),
         ),
+        formats=KEY_FORMATS,
     ),
     "exec-watch": Command(
         exec_watch,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 import click
@@ -16,6 +16,7 @@ from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.etcdctl.program import DEFAULT_ENDPOINTS
 from etcdpy.cli.flags import in_spelling_of_click
 from etcdpy.cli.parameter_type import ParamType
+from etcdpy.cli.strict import check_format
 from etcdpy.cli.v3.output import FORMATS
 from etcdpy.client import EtcdError
 from etcdpy.client.v3.values import key_range as range_of
@@ -90,7 +91,9 @@ def connects_v3(command: Callable[..., None]) -> Callable[..., None]:
     return connects(run)
 
 
-def connects_and_prints(command: Callable[..., None]) -> Callable[..., None]:
+def connects_and_prints(
+    command: Callable[..., None], formats: Sequence[str] = ("simple", "json", "fields")
+) -> Callable[..., None]:
     """The command gets a `Target` and a `Printer` as its first arguments."""
 
     @functools.wraps(command)
@@ -98,6 +101,10 @@ def connects_and_prints(command: Callable[..., None]) -> Callable[..., None]:
         form = write_out or os.environ.get("ETCDCTL_WRITE_OUT") or "simple"
         if form not in FORMATS:
             raise click.UsageError(f"--write-out {form!r}: expected {', '.join(FORMATS)}")
+        try:  # the environment variable is meant for all commands, so only the flag must fit this one
+            check_format(click.get_current_context().command_path, formats, write_out or "simple")
+        except FlagError as error:
+            raise click.UsageError(str(error)) from None
         command(target, FORMATS[form](hex), **values)
 
     with_hex = click.option("--hex", is_flag=True, help="In the simple format, print keys and values as \\x00.")

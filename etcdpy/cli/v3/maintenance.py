@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import click
 
@@ -11,15 +12,16 @@ from etcdpy.base.protocol.kinds import Fields
 from etcdpy.cli.clients import v3_client_of
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.member_urls import MemberUrls
+from etcdpy.cli.tls_advice import with_tls_advice
 from etcdpy.cli.v3.flags import NUMBER, GoCommand, connects_and_prints, describe
-from etcdpy.cli.v3.output import Printer, show
+from etcdpy.cli.v3.output import FORMATS, Printer, show
 from etcdpy.client import EtcdError
 
 
 @click.command(cls=GoCommand)
 @click.argument("revision", type=NUMBER)
 @click.option("--physical", is_flag=True, help="Wait until the member has freed the space.")
-@connects_and_prints
+@partial(connects_and_prints, formats=())
 def compact(target: Target, _: Printer, revision: int, physical: bool) -> None:
     """Discard the history before REVISION. `etcdpyctl v3 get KEY -w fields` shows the current revision."""
     with v3_client_of(target) as etcd:
@@ -51,7 +53,7 @@ def disarm(target: Target, printer: Printer) -> None:
 
 @click.command(cls=GoCommand)
 @click.option("--cluster", is_flag=True, help="Ask all members of the cluster, not only the given endpoints.")
-@connects_and_prints
+@partial(connects_and_prints, formats=[*FORMATS])
 def status(target: Target, printer: Printer, cluster: bool) -> None:
     """Print the status of each endpoint, as `etcdctl endpoint status` does.
 
@@ -74,5 +76,5 @@ def _status_of(target: Target, url: str) -> Fields | None:
         with v3_client_of(target._replace(endpoints=(url,))) as etcd:
             return etcd.call("Maintenance.Status")
     except EtcdError as error:
-        click.echo(f"Failed to get the status of endpoint {url} ({describe(error)})", err=True)
+        click.echo(with_tls_advice(f"Failed to get the status of endpoint {url} ({describe(error)})"), err=True)
         return None

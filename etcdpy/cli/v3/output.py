@@ -20,6 +20,7 @@ STATUS_COLUMNS: Final = (
     *("ENDPOINT", "ID", "VERSION", "DB SIZE", "IS LEADER", "IS LEARNER"),
     *("RAFT TERM", "RAFT INDEX", "RAFT APPLIED INDEX", "ERRORS"),
 )
+MEMBER_COLUMNS: Final = ("ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER")
 
 
 def show(lines: Iterable[str | bytes]) -> None:
@@ -67,6 +68,9 @@ class Printer:
     def statuses(self, statuses: Sequence[tuple[str, Fields]]) -> Lines:
         return (", ".join(_status_row(*one)) for one in statuses)
 
+    def members(self, response: Fields) -> Lines:
+        return (", ".join(_member_row(one)) for one in response["members"])
+
     def _item(self, item: Fields | None) -> Lines:
         if item is not None:
             yield self._text(item["key"])
@@ -77,7 +81,10 @@ class Printer:
 
 
 class _Table(Printer):
-    """Only statuses have a table."""
+    """Only statuses and members have a table."""
+
+    def members(self, response: Fields) -> Lines:
+        yield table(MEMBER_COLUMNS, [_member_row(one) for one in response["members"]])
 
     def statuses(self, statuses: Sequence[tuple[str, Fields]]) -> Lines:
         yield table(STATUS_COLUMNS, [_status_row(*one) for one in statuses])
@@ -92,7 +99,7 @@ class _Json(Printer):
         return _as_json(response)
 
     count = get
-    delete = alarms = put
+    delete = alarms = members = put
 
     def event(self, header: Fields, event: Fields) -> Lines:
         return _as_json(
@@ -149,6 +156,17 @@ class _Fields(Printer):
             )
             yield ""
 
+    def members(self, response: Fields) -> Lines:
+        yield from _header(response["header"])
+        for member in response["members"]:
+            yield from _named(ID=member["ID"], Name=quote(member.get("name", "")))
+            for url in member.get("peerURLs") or ():
+                yield from _named(PeerURL=quote(url))
+            for url in member.get("clientURLs") or ():
+                yield from _named(ClientURL=quote(url))
+            yield from _named(IsLearner=_learner_text(member))
+            yield ""
+
 
 FORMATS: Final = {"simple": Printer, "json": _Json, "fields": _Fields, "table": _Table}
 
@@ -188,6 +206,17 @@ def _item_fields(item: Fields | None, prefix: str = "") -> Lines:
 def _alarm_name(alarm: Fields) -> str:
     number = alarm.get("alarm", 0)
     return ALARMS[number] if 0 <= number < len(ALARMS) else str(number)
+
+
+def _learner_text(member: Fields) -> str:
+    is_learner = member.get("isLearner", False)
+    return "unknown" if is_learner is None else _plain(is_learner)
+
+
+def _member_row(member: Fields) -> list[str]:
+    name = member.get("name", "")
+    urls = (",".join(member.get(kind) or ()) for kind in ("peerURLs", "clientURLs"))
+    return [f"{member['ID']:x}", "started" if name else "unstarted", name, *urls, _learner_text(member)]
 
 
 def _status_row(url: str, status: Fields) -> list[str]:

@@ -120,6 +120,10 @@ class Summary:
         return not self.addresses or address in self.addresses or port in self.published
 
 
+SUMMARY_FIELDS: Final = ("Names", "State", "Status", "NetworkSettings", "Ports")
+"""The fields that `read_summary` uses."""
+
+
 def read_summary(listed: Mapping[str, Any]) -> Summary:
     """Reads one item of `GET /containers/json`. Its status looks like `Up 2 hours (healthy)`."""
     networks = _object(_object(listed.get("NetworkSettings")).get("Networks"))

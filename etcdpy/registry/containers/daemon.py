@@ -23,7 +23,7 @@ from aiodocker.containers import DockerContainer
 from aiodocker.networks import DockerNetwork
 from aiohttp import ClientError, ClientSession, ClientTimeout
 
-from etcdpy.registry.containers.container import Container, Summary, read_container, read_summary
+from etcdpy.registry.containers.container import SUMMARY_FIELDS, Container, Summary, read_container, read_summary
 from etcdpy.registry.containers.remote import with_connector
 
 log = logging.getLogger(__name__)
@@ -121,6 +121,15 @@ def _acyclic(container: DockerContainer) -> DockerContainer:
     garbage collection, and these are days apart."""
     vars(container).pop("logs", None)
     return container
+
+
+def _summary_of(container: DockerContainer) -> Summary:
+    """aiodocker's public API exposes a container's fields only one by one."""
+    fields = {}
+    for name in SUMMARY_FIELDS:
+        with contextlib.suppress(KeyError):
+            fields[name] = container[name]
+    return read_summary(fields)
 
 
 class Daemon:
@@ -223,7 +232,7 @@ class Daemon:
 
     async def _listed(self) -> dict[str, Summary]:
         with _as_connection_error("list its containers"):
-            return {one.id: read_summary(one._container) for one in map(_acyclic, await self._docker.containers.list())}
+            return {one.id: _summary_of(one) for one in map(_acyclic, await self._docker.containers.list())}
 
     async def _poll(self, listed: Mapping[str, Summary]) -> None:
         """Finds most changes without their events, with one request."""

@@ -277,7 +277,7 @@ class Simulated:
         self.asked = parameters
 
     async def _list(self) -> list[Mock]:
-        return [Mock(id=id, _container=self.summary) for id in self.listed]
+        return [DockerContainer(Mock(), Id=id, **self.summary) for id in self.listed]
 
     async def _inspect(self, id: str) -> dict[str, Any]:
         """The answer is 1.5 s old when it arrives."""

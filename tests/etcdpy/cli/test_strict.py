@@ -1,0 +1,195 @@
+"""`etcdpyctl` uses every word of its command line, or says that it doesn't."""
+
+import json
+import os
+import ssl
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from etcdpy.cli import strict, subjects
+from etcdpy.cli.etcdctl import program
+from etcdpy.recovery.snapshot_file import read_status
+from etcdpy.server.config.config import FLAGS
+from etcdpy.server.config.flags import ConfigError, _split
+from tests.support.canned import Reply, canned
+from tests.support.etcdctl import etcdctl, etcdpyctl
+from tests.support.forking import ETCDPYCTL, run
+
+
+@pytest.fixture(scope="module")
+def recorder():
+    with canned(Reply(status=400)) as server:
+        yield server
+
+
+@pytest.fixture
+def refusal(recorder, tmp_path, monkeypatch):
+    """Returns the error of a command that must fail without sending a request or creating a file."""
+    monkeypatch.chdir(tmp_path)
+
+    def refuse(line):
+        recorder.received.clear()
+        done = etcdpyctl(line, environment={"ETCDCTL_ENDPOINTS": recorder.url})
+        assert (done.code in (1, 2), done.output, recorder.received, os.listdir()) == (True, "", [], []), line
+        return done.errors
+
+    return refuse
+
+
+@pytest.mark.parametrize("name", subjects.command_names())
+def test_an_unknown_flag_is_an_error_in_every_position(refusal, name):
+    runs_a_program = name in ("exec-watch", "lock", "v3 lock", "service run")
+    words = [*name.split(), "a"] if runs_a_program else [*name.split(), "a", "b"]
+    for position in range(len(words) + 1):
+        line = " ".join([*words[:position], "--nonsense", *words[position:]])
+        assert "-nonsense" in refusal(f"{line} -- true" if runs_a_program else line)
+
+
+@pytest.mark.parametrize(
+    ("line", "text"),
+    [
+        ("rm /d --dry-run --recursive", "not defined: --dry-run\n"),
+        ("rm -r /d -n", "not defined: -n\n"),
+        ("set /a 1 --tll 5", "--tll (did you mean --ttl?)"),
+        ("set /a --tll 5", "--tll (did you mean --ttl?)"),
+        ("set /a -5 -tll=5", "-tll (did you mean --ttl?)"),
+        ("updatedir /a --tll=5", "--tll (did you mean --ttl?)"),
+        ("rm /a --endpionts URL", "did you mean --endpoints?"),
+        ("--endpionts URL rm /a", "did you mean --endpoints?"),
+        ("member --endpionts URL list", "did you mean --endpoints?"),
+        ("rm /a --prefix", "`etcdpyctl v3 del`"),
+        ("rm /a /b", "unexpected argument '/b'"),
+        ("rm /d --recursive false", "unexpected argument 'false'"),
+        ("set /a two words", "unexpected argument 'words'"),
+        ("set /a -- 1 --ttl 5", "unexpected argument '--ttl'"),
+        ("set /a 1 -w table", "unsupported output format table"),
+        ("member list -w tabel", "unsupported output format tabel"),
+        ("user list -w json", "unsupported output format json"),
+        ("cluster-health -w json", "unsupported output format json"),
+        ("-w json tree", "unsupported output format json"),
+        ("v3 get a -w table", "unsupported output format table"),
+        ("--endpoints URL agent leave --dir a", "doesn't accept --endpoints"),
+        ("snapshot follow s3://bucket/x", "rclone"),
+        ("snapshot save gs://bucket/x", "rclone"),
+        ("export -o s3://bucket/x", "URLs are not supported"),
+        ("import s3://bucket/x", "URLs are not supported"),
+    ],
+)
+def test_a_mistake_is_named(refusal, line, text):
+    assert text in refusal(line)
+
+
+@pytest.mark.parametrize("value", ["-5", "-", "-Xmx1g", "--verbose", "--a=b", "-----BEGIN KEY-----\nx", "- item"])
+def test_a_value_may_start_with_a_dash(value):
+    for name in strict.WRITE_A_VALUE:
+        for line in (
+            "/a V",
+            "/a V --ttl 5",
+            "/a --ttl 5 V",
+            "/a V --endpoints x",
+            "--debug /a V",
+            "/a -- V",
+            "-- /a V",
+        ):
+            words = [value if word == "V" else word for word in line.split()]
+            assert strict.parse(name, program.find([name])[0], words)[1].arguments == ["/a", value]
+
+
+def test_a_flag_counts_after_a_switch_and_a_key(etcd):
+    etcd.set("/a", "1")
+    assert "Compare failed" in etcdpyctl("rm -r /a --with-value -2").errors
+
+
+def test_the_name_etcdctl_keeps_etcds_parsing(etcd):
+    assert etcdctl("set /a 1 --tll 5") == (0, "1\n", "")
+    assert "isLeader=" in etcdctl("-o json member list").output
+
+
+def test_a_format_counts_before_the_command(etcd):
+    for name in ("clients", "service list"):
+        assert isinstance(json.loads(etcdpyctl(f"-w json {name}").output), list)
+
+
+def test_a_harmless_unused_flag_is_a_warning(etcd, tmp_path):
+    for line in (f"-w json snapshot save {tmp_path}/db", "--endpoints a completion bash"):
+        done = etcdpyctl(line)
+        assert (done.code, "has no effect" in done.errors) == (0, True)
+
+
+def test_member_list_has_the_formats_of_v3(etcd):
+    member = etcd.members()[0]
+    rows = [line.replace(" ", "") for line in etcdpyctl("member list -w table").output.splitlines()]
+    assert rows[1] == "|ID|STATUS|NAME|PEERADDRS|CLIENTADDRS|ISLEARNER|"
+    assert f"|{member.id}|started|{member.name}|{member.peer_urls[0]}|{member.client_urls[0]}|false|" in rows
+    assert int(member.id, 16) in [one["ID"] for one in json.loads(etcdpyctl("-w json member list").output)["members"]]
+    assert f'"Name" : "{member.name}"' in etcdpyctl("member list -w fields").output
+
+
+def test_member_list_prints_a_table_without_grpc():
+    with canned(Reply({"members": [{"id": "a1", "name": "", "clientURLs": [], "peerURLs": ["u"]}]})) as server:
+        shown = etcdpyctl(f"member list -w table --endpoints {server.url} --total-timeout 1s").output
+    assert "|a1|unstarted||u||unknown|" in shown.replace(" ", "")
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        *(f"snapshot {name}" for name in ("follow", "log", "status", "restore")),
+        *(f"snapshot restore a --{flag}" for flag in ("data-dir", "wal-dir", "source-wal-dir")),
+        *(f"backup --data-dir a --backup-dir b --{one}-dir" for one in ("data", "wal", "backup", "backup-wal")),
+        *(f"{name} --dir" for name in ("dev", "pki init", "agent status")),
+        *("pki show", "pki renew", "member rebuild --data-dir", "revert /a --from", "v3 revert a --from"),
+        "mirror 127.0.0.1:1 127.0.0.1:1 --passwords-file",
+    ],
+)
+def test_a_path_is_neither_a_url_nor_a_dash(refusal, line):
+    assert "'s3://bucket/x': URLs are not supported" in refusal(f"{line} s3://bucket/x")
+    assert "'-': standard input and output are not supported" in refusal(f"{line} -")
+
+
+@pytest.mark.parametrize("words", ["-", "- --format etcd", "/dev/fd/1", "- --user ann"])
+def test_stdout_receives_only_the_snapshot(etcd, tmp_path, words):
+    with open(tmp_path / "piped", "wb") as output, open(os.devnull) as no_password:
+        done = run(ETCDPYCTL, "snapshot", "save", *words.split(), stdin=no_password, stdout=output, cwd=tmp_path)
+    assert (done.returncode, os.listdir(tmp_path)) == (0, ["piped"])
+    assert f"{read_status(tmp_path / 'piped').keys} keys" in done.stderr
+
+
+def test_a_damaged_snapshot_does_not_reach_stdout():
+    with canned(Reply(b"no snapshot")) as server:
+        assert etcdpyctl(f"snapshot save - --endpoints {server.url}")[:2] == (1, "")
+
+
+def test_a_snapshot_is_not_written_to_a_terminal(etcd, tmp_path):
+    screen, terminal = os.openpty()
+    with open(screen), open(terminal, "w") as output:
+        assert "is a terminal" in run(ETCDPYCTL, "snapshot", "save", "-", stdout=output, cwd=tmp_path).stderr
+
+
+def test_a_named_pipe_is_written_to_and_not_replaced(etcd, tmp_path):
+    os.mkfifo(pipe := tmp_path / "pipe")
+    with ThreadPoolExecutor() as threads, open(pipe, "r+b", buffering=0) as writer, open(pipe, "rb") as reader:
+        received = threads.submit(reader.read)
+        done = run(ETCDPYCTL, "snapshot", "save", pipe)
+        writer.close()
+        (tmp_path / "copy").write_bytes(received.result())
+    assert pipe.is_fifo()
+    assert f"{read_status(tmp_path / 'copy').keys} keys" in done.stderr
+
+
+def test_a_certificate_error_names_the_flag(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert etcdpyctl("pki init").code == etcdpyctl("pki issue server a --host 127.0.0.1").code == 0
+    [key] = set(tmp_path.glob("pki/*-key.pem")) - {tmp_path / "pki/ca-key.pem"}
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(str(key).replace("-key.pem", ".pem"), key)
+    with canned(Reply(), tls=tls) as server:
+        for line in ("get /a", "member list", "snapshot save a", "top", "service list", "v3 get a", "v3 status"):
+            assert etcdpyctl(f"{line} --endpoints {server.url}").errors.count("--cacert") == 1, line
+
+
+def test_the_server_points_to_etcdpyctl_for_each_of_its_commands():
+    for word in subjects.words_after(""):
+        with pytest.raises(ConfigError, match=f"`etcdpyctl {word}`"):
+            list(_split(FLAGS, [word, "/a"]))
