@@ -22,6 +22,7 @@ MODULES: Final = {
     "dev": "dev",
     "tree": "tree",
     "top": "top",
+    "bench": "bench.command",
     "clients": "client_load",
     "export": "transfer",
     "import": "transfer",

@@ -54,7 +54,7 @@ ARGUMENTS = {
     "service register": "a a:1",
     "service deregister": "a b",
     **dict.fromkeys(("top", "clients", "import", "dns", "catalog", "service list", "v3 status"), ""),
-    **dict.fromkeys(("v3 alarm list", "v3 alarm disarm"), ""),
+    **dict.fromkeys(("v3 alarm list", "v3 alarm disarm", "bench"), ""),
 }
 
 

@@ -1,0 +1,1 @@
+"""`etcdpyctl bench`: measures the write throughput and latency of a running cluster."""
