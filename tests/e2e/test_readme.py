@@ -5,6 +5,7 @@ The commands and their order are those of the pages. Only the ports and the dire
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
@@ -20,9 +21,11 @@ from tests.support import documentation
 from tests.support.cluster import clean_environment, eventually, reserved_ports
 
 ROOT = Path(__file__).parents[2]
+PAGES = ("README.md", "docs/getting-started.md")
 STOP_SECONDS = 20.0
 QUICK = {"ETCD_HEARTBEAT_INTERVAL": "50", "ETCD_ELECTION_TIMEOUT": "500"}
 _PORT = re.compile(r"(?<=127\.0\.0\.1:)\d+")
+_WATCH = re.compile(r" watch |wait=true")
 _STARTED = re.compile(r"(infra\d)\.1\D*\bstarted \(pid=(\d+)\)")
 
 
@@ -52,7 +55,7 @@ class NewUser:
     def begin(self, command: str) -> subprocess.Popen[str]:
         """Starts a command in a new terminal."""
         command = self.moved(command).replace("make run", "make -o .venv/ready COMPILE=: run")  # all is installed
-        with (self.watched if "watch" in command else self.output).open("a") as output:
+        with (self.watched if _WATCH.search(command) else self.output).open("a") as output:
             return subprocess.Popen(
                 command,
                 shell=True,
@@ -67,7 +70,7 @@ class NewUser:
     def try_to(self, command: str) -> subprocess.CompletedProcess[str] | None:
         """Returns None if the command fails or prints an error."""
         done = subprocess.run(
-            self.moved(command) + " --silent --show-error --max-time 10" if "curl" in command else command,
+            self.moved(command).replace("curl ", "curl --silent --show-error --max-time 10 "),
             shell=True,
             cwd=self.directory,
             env=self.environment(),
@@ -119,7 +122,7 @@ def press_ctrl_c(terminal: subprocess.Popen[str]) -> int:
 
 
 def examples(language: str) -> list[str]:
-    return [one for page in ("README.md", "docs/getting-started.md") for one in documentation.examples(page, language)]
+    return [one for page in PAGES for one in documentation.examples(page, language)]
 
 
 @pytest.mark.skipif(shutil.which("curl") is None, reason="no `curl`: apt-get install curl")
@@ -129,14 +132,16 @@ def test_the_readme_from_make_run_to_the_last_command(tmp_path: Path) -> None:
     (tmp_path / "test_config.py").write_text(test)
     with new_user(tmp_path) as user:
         tour = Tour(user)
-        for command in "".join(examples("sh")).splitlines():
-            tour.do(command)
+        for page in PAGES:
+            for language, block in re.findall(r"```(\w+)\n(.*?)```", (ROOT / page).read_text(), re.DOTALL):
+                tour.follow(language, block)
         eventually(lambda: len(_STARTED.findall(user.output.read_text())) == 4, "the killed one's return")
         (tmp_path / "examples.py").write_text(user.moved("\n".join([lock, *programs])))
         assert user.run(".venv/bin/python examples.py").splitlines() == [
             "only one program runs this",
+            "/app/db/host 10.0.0.9",
+            "/app/db/port 5432",
             "/config/size",
-            "bonjour",
         ]
         for terminal in reversed(tour.terminals):
             press_ctrl_c(terminal)
@@ -151,23 +156,30 @@ class Tour:
         self._user = user
         self._watching: subprocess.Popen[str] | None = None
         self._leader = ""
+        self._output = ""
 
-    def do(self, command: str) -> None:
+    def follow(self, language: str, block: str) -> None:
+        """Runs a block of commands, or compares a block of output with what the last command printed."""
+        if language == "sh":
+            for command in block.splitlines():
+                self._do(command.partition("  #")[0].strip())
+        elif language == "json":
+            assert _without_indexes(self._output) == _without_indexes(block)
+        elif language == "text":
+            assert _without_measurements(block) <= _without_measurements(self._output)
+
+    def _do(self, command: str) -> None:
         user = self._user
         if command == "make run":
             self.terminals.append(user.begin(command))
             eventually(lambda: user.output.read_text().count("member started") == 3, "start of the members", 60)
             eventually(lambda: "# Web UI: https://" in user.output.read_text(), "the end of the start", 60)
             assert re.search(r"^ETCDCTL_ENDPOINTS=https://.*^# Web UI: https://", user.output.read_text(), re.M | re.S)
-        elif " install " in command or command == "make registry":
-            pass  # all is installed, and tests/docker/test_make_registry.py runs the registry
-        elif command.endswith("get /greeting"):
-            if "etcdpyctl" in command or shutil.which("etcdctl"):  # that is not among the README's packages
-                assert user.run(user.moved(command)).split() == ["/greeting", "hello"]
         elif "honcho start" in command:
             self.terminals.append(user.begin(command.replace("infra1", self._leader)))
-        elif "watch" in command:
-            self._watching = user.begin(command)
+        elif _WATCH.search(command):
+            user.watched.write_text("")
+            self._watching = user.begin(command.replace("curl ", "curl --silent "))
         elif self._watching is not None:
             self._change_until_it_is_shown(command, self._watching)
             self._watching = None
@@ -176,10 +188,41 @@ class Tour:
         elif "member list" in command:
             (self._leader,) = re.findall(r"name=(\w+).*isLeader=true", user.run(command))
         else:
-            user.run(re.sub("^pytest", ".venv/bin/pytest", command))
+            self._run_to_completion(command)
+
+    def _run_to_completion(self, command: str) -> None:
+        user = self._user
+        if " install " in command or command == "make registry":
+            pass  # all is installed, and tests/docker/test_make_registry.py runs the registry
+        elif command == "make test":
+            user.run("make --dry-run -o .venv/ready-dev test")  # this test is part of it
+        elif command.endswith(" bench"):
+            self._output = user.run(f"{command} --clients 4 --duration 300ms --target 1")  # speed is not tested
+        elif command.startswith("etcdctl"):
+            if shutil.which("etcdctl"):  # that is not among the README's packages
+                assert user.run(f"env -u ETCDCTL_ENDPOINTS {command}").split() == ["/greeting", "hello"]
+        else:
+            self._output = user.run(re.sub("^pytest", ".venv/bin/pytest", command))
 
     def _change_until_it_is_shown(self, command: str, watching: subprocess.Popen[str]) -> None:
         """Repeats the change until the watch shows it, because the test can't see when the watch begins."""
-        shown = self._user.watched
-        eventually(lambda: bool(self._user.run(command) and shown.read_text()), "the change in the other terminal")
+        shown, key = self._user.watched, re.findall(r"(?: |/v2/keys)(/\S+)", command)[0]
+        eventually(lambda: self._user.run(command) and key in shown.read_text(), "the change in the other terminal")
         press_ctrl_c(watching)
+
+
+def _without_indexes(response: str) -> object:
+    return json.loads(re.sub(r'(?<=Index":) ?\d+', "0", response))
+
+
+def _without_measurements(output: str) -> set[str]:
+    """Returns the lines. In those of the benchmark, which begin with a label, all numbers are replaced."""
+    lines = (" ".join(line.split()) for line in output.splitlines())
+    return {re.sub(r"\b\d[\d,.]*", "N", line) if re.match(r"\w+: ", line) else line for line in lines}
+
+
+def test_the_make_targets_and_folders_that_the_pages_name_exist() -> None:
+    text = "".join((ROOT / page).read_text() for page in PAGES)
+    targets = set(" ".join(re.findall(r"`make ([a-z -]+)`", text)).split())
+    assert {"sim", "jepsen"} <= targets <= set(re.findall(r"(?m)^([\w-]+):", (ROOT / "Makefile").read_text()))
+    assert {"raft"} <= set(re.findall(r"`(\w+)/`", text)) <= {path.name for path in ROOT.iterdir()}
