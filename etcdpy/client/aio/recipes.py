@@ -4,114 +4,82 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 from collections.abc import Awaitable, Callable
 from functools import partial
 from types import TracebackType
-from typing import Generic, Self, TypeVar
+from typing import Self, TypeVar
 
 from etcdpy.client.aio.connections import Connections
 from etcdpy.client.aio.removals import Removal, remove_after_cancel
 from etcdpy.client.errors import ClientClosed, EtcdError, LeaseLost
-from etcdpy.client.flow import now
 from etcdpy.client.recipes import counter, queue
+from etcdpy.client.recipes.holding import BaseHeld, Claim
 from etcdpy.client.recipes.keeping import Keeping, acquire_seconds
 from etcdpy.client.recipes.lock import Lock
 
 Kept = TypeVar("Kept", bound=Keeping)
 
 
-class AsyncHeld(Generic[Kept]):
+class AsyncHeld(BaseHeld[Kept]):
     """An asynchronous context manager. The client holds the key inside its block. It can be used again, and tasks can
     share it: only one at a time is inside. A child that is forked inside the block doesn't hold the key, and leaves it
     alone."""
 
     def __init__(self, connections: Connections, make: Callable[[], Kept]) -> None:
+        super().__init__(make)
         self._connections = connections
-        self._make = make
-        self._keeping = make()
-        self._turn = asyncio.Lock()
-        self._inside = 0
-        """The id of the process that has the turn."""
-        self._holder = 0
-        """The same, but only from when it has got the key until it begins to release it."""
-        self._releasing: asyncio.Task[None] | None = None
-        """The task of a `release` that is under way."""
-        self._task: asyncio.Task[None] | None = None
+        self._ended = asyncio.Event()
+        """Set when the renewals of the latest key stop."""
 
-    @property
-    def held(self) -> bool:
-        """False as soon as another client may hold it."""
-        return bool(self._holder) and self._keeping.held
+    def _caller(self) -> asyncio.Task[object] | None:
+        try:
+            return asyncio.current_task()
+        except RuntimeError:  # another thread reads `held`
+            return None
 
     async def __aenter__(self) -> Self:
-        await self._acquire(None)
+        await self._acquire(None, is_block=True)
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
     ) -> None:
-        if not self._stop_holding():
+        if (claim := self._holding.release(None)) is None:
             return
         try:
-            await self._remove_key()
+            await self._remove_key(claim.keeping)
         except (LeaseLost, ClientClosed):
             if error is None:
                 raise
         finally:
-            self._end_turn()
+            self._holding.leave(claim)
 
-    async def _acquire(self, seconds: float | None) -> None:
+    async def _acquire(self, seconds: float | None, is_block: bool = False) -> None:
         """Raises TimeoutError after these seconds, or without them after the lock's own `wait`."""
-        if self._inside not in (0, os.getpid()):  # the parent ends its turn only in its own memory
-            self._turn, self._inside, self._releasing = asyncio.Lock(), 0, None
-        keeping, began = self._make(), now()
-        wait = keeping.wait if seconds is None else seconds
-        if self._releasing is not None:  # for its caller, the lock is free already
-            await asyncio.wait([self._releasing])
+        holding, is_first = self._holding, asyncio.Event()
+        claim = Claim(self._make(), self._caller(), is_first.set, seconds, is_block)
         try:
-            async with asyncio.timeout(None if wait is None or not self._turn.locked() else wait):
-                await self._turn.acquire()
-        except TimeoutError:
-            key = self._keeping.key
-            raise TimeoutError(f"{key} is held by another task, and was not free within {wait} s") from None
-        self._inside = os.getpid()
-        try:
-            if seconds is not None:
-                keeping.wait_until(began + seconds)
-            await self._begin(keeping)
+            holding.enqueue(claim)
+            while (wait := holding.seconds_to_wait(claim)) is not None:
+                await wait_for_event(is_first, wait)
+            await self._begin(claim)
         except BaseException:
-            self._end_turn()
+            holding.leave(claim)
             raise
-        self._holder = os.getpid()
+        holding.acquired(claim)
 
-    def _stop_holding(self) -> bool:
-        """Returns False if this process has nothing to release."""
-        if self._holder != os.getpid():
-            return False
-        self._holder = 0
-        assert self._task is not None
-        self._task.cancel()
-        self._keeping.on_disowned = None  # the task's exception refers to it, which would be a cycle
-        return True
-
-    async def _remove_key(self) -> None:
+    async def _remove_key(self, keeping: Kept) -> None:
         try:
-            await self._end(self._keeping)
+            await self._end(keeping)
         except asyncio.CancelledError:
-            await remove_after_cancel(self._give_up(self._keeping))
+            await remove_after_cancel(self._give_up(keeping))
             raise
 
-    def _end_turn(self) -> None:
-        self._inside, self._releasing = 0, None
-        self._turn.release()
-
-    async def _begin(self, keeping: Kept) -> None:
-        self._keeping = keeping
-        candidates = self._connections.candidates
+    async def _begin(self, claim: Claim[Kept]) -> None:
+        keeping, candidates = claim.keeping, self._connections.candidates
         candidates.add(keeping)
         try:
-            await self._connections.run(keeping.begin())
+            await self._connections.run(self._holding.begin(claim))
             candidates.require_open()
         except asyncio.CancelledError:
             await remove_after_cancel(self._give_up(keeping))
@@ -120,12 +88,15 @@ class AsyncHeld(Generic[Kept]):
             keeping.disown()
             candidates.forget(keeping)
             raise
-        self._task = asyncio.create_task(self._keep(keeping))
-        keeping.on_disowned = partial(_cancel_soon, self._task)
+        self._ended = ended = asyncio.Event()
+        keeping.on_disowned = partial(_stop_soon, asyncio.create_task(self._keep(keeping, ended)), ended)
 
-    async def _keep(self, keeping: Kept) -> None:
+    async def _keep(self, keeping: Kept, ended: asyncio.Event) -> None:
         with contextlib.suppress(ClientClosed):
             await self._connections.run(keeping.keep())
+            ended.set()
+            if await self._connections.run(keeping.discard()):
+                self._connections.candidates.forget(keeping)
 
     async def _end(self, keeping: Kept) -> None:
         try:
@@ -140,10 +111,17 @@ class AsyncHeld(Generic[Kept]):
             await self._end(keeping)
 
 
-def _cancel_soon(task: asyncio.Task[None]) -> None:
+async def wait_for_event(event: asyncio.Event, seconds: float) -> None:
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await event.wait()
+
+
+def _stop_soon(task: asyncio.Task[None], ended: asyncio.Event) -> None:
     """The client may be closed in another event loop, also after the end of the task's."""
     with contextlib.suppress(RuntimeError):
         task.get_loop().call_soon_threadsafe(task.cancel)
+        task.get_loop().call_soon_threadsafe(ended.set)
 
 
 class AsyncAcquirable(AsyncHeld[Kept]):
@@ -151,7 +129,8 @@ class AsyncAcquirable(AsyncHeld[Kept]):
 
     async def acquire(self, blocking: bool = True, timeout: float | None = -1) -> bool:  # noqa: ASYNC109 - no error
         """Returns True with the lock. Returns False if it is not free within `timeout` seconds, or at once with
-        `blocking=False`. Without these, it waits as a block does, and raises TimeoutError after the lock's `wait`."""
+        `blocking=False`. Without these, it waits as a block does, and raises TimeoutError after the lock's `wait`.
+        After a loss, it acquires the lock again, with no need for `release`."""
         seconds = acquire_seconds(blocking, timeout)
         try:
             await self._acquire(seconds)
@@ -165,16 +144,16 @@ class AsyncAcquirable(AsyncHeld[Kept]):
         """Any task may call it. Raises RuntimeError unless the lock was acquired. The key is removed in the background.
         Await the result to wait for that, and to get LeaseLost if the lock was lost."""
         asyncio.get_running_loop()  # in another thread, it fails before it has changed anything
-        if not self._stop_holding():
+        if (claim := self._holding.release(self._caller(), in_background=True)) is None:
             raise RuntimeError(f"{self._keeping.key} can't be released, because it is not acquired")
-        removal = Removal(self._remove_key())
-        self._releasing = removal.task
-        removal.task.add_done_callback(lambda _: self._end_turn())
+        claim.keeping.stop_renewing()  # the removal may be cancelled before it starts
+        removal = Removal(self._remove_key(claim.keeping))
+        removal.task.add_done_callback(lambda _: self._holding.leave(claim))
         return removal
 
     def locked(self) -> bool:
         """Whether this object was acquired, and not yet released. Only `held` tells that the lock isn't lost."""
-        return self._holder == os.getpid()
+        return self._holding.is_acquired
 
 
 class AsyncHeldLock(AsyncAcquirable[Lock]):

@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import threading
 from collections.abc import Callable
 from functools import partial
 from types import TracebackType
-from typing import Generic, Self, TypeVar
+from typing import Self, TypeVar
 
 from etcdpy.base.daemon_threads import start_thread
 from etcdpy.client.blocking.connections import Connections, Interrupted
 from etcdpy.client.errors import ClientClosed, EtcdError, LeaseLost
-from etcdpy.client.flow import now
 from etcdpy.client.recipes import counter, queue
+from etcdpy.client.recipes.holding import BaseHeld, Claim
 from etcdpy.client.recipes.keeping import Keeping, acquire_seconds
 from etcdpy.client.recipes.lock import Lock
 from etcdpy.client.signals import is_from_signal_handler
@@ -22,99 +21,94 @@ from etcdpy.client.signals import is_from_signal_handler
 Kept = TypeVar("Kept", bound=Keeping)
 
 
-class Held(Generic[Kept]):
+class _Thread:
+    """Identifies a thread or greenlet. It is stored in a thread-local, so it is freed when the thread exits."""
+
+    def done(self) -> bool:
+        return False
+
+
+class Held(BaseHeld[Kept]):
     """A context manager. The client holds the key inside its block. It can be used again, and threads can share it:
     only one at a time is inside. A child that is forked inside the block doesn't hold the key, and leaves it alone."""
 
     def __init__(self, connections: Connections, make: Callable[[], Kept]) -> None:
+        super().__init__(make)
         self._connections = connections
-        self._make = make
-        self._keeping = make()
-        self._turn = threading.Lock()
-        self._inside = 0
-        """The id of the process that has the turn."""
-        self._holder = 0
-        """The same, but only from when it has got the key until it begins to release it."""
+        self._local = threading.local()
         self._ended = threading.Event()
+        """Set when the renewals of the latest key stop."""
 
-    @property
-    def held(self) -> bool:
-        """False as soon as another client may hold it."""
-        return self._keeping.held
+    def _caller(self) -> _Thread:
+        thread: _Thread = self._local.__dict__.setdefault("thread", _Thread())
+        return thread
 
     def __enter__(self) -> Self:
-        self._acquire(None)
+        self._acquire(None, is_block=True)
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None) -> None:
         try:
-            self._release()
+            self._release(None)
         except (LeaseLost, ClientClosed):
             if error is None:
                 raise
 
-    def _acquire(self, seconds: float | None) -> None:
+    def _acquire(self, seconds: float | None, is_block: bool = False) -> None:
         """Raises TimeoutError after these seconds, or without them after the lock's own `wait`."""
-        if self._inside not in (0, os.getpid()):  # the parent ends its turn only in its own memory
-            self._turn, self._inside = threading.Lock(), 0
-        keeping, began = self._make(), now()
-        wait = keeping.wait if seconds is None else seconds
-        if not self._turn.acquire(timeout=-1 if wait is None else min(max(wait, 0.0), threading.TIMEOUT_MAX)):
-            raise TimeoutError(f"{self._keeping.key} is held by another thread, and was not free within {wait} s")
-        self._inside = os.getpid()
+        holding, is_first = self._holding, threading.Event()
+        claim = Claim(self._make(), self._caller(), is_first.set, seconds, is_block)
         try:
-            if seconds is not None:
-                keeping.wait_until(began + seconds)
-            self._begin(keeping)
+            holding.enqueue(claim)
+            while (wait := holding.seconds_to_wait(claim)) is not None:
+                is_first.wait(wait)
+            self._begin(claim)
         except BaseException:
-            self._end_turn()
+            holding.leave(claim)
             raise
-        self._holder = os.getpid()
+        holding.acquired(claim)
 
-    def _release(self) -> bool:
+    def _release(self, caller: _Thread | None) -> bool:
         """Returns False if this process has nothing to release."""
-        holder, self._holder = self._holder, 0
-        if holder != os.getpid():
+        if (claim := self._holding.release(caller)) is None:
             return False
-        self._ended.set()
         try:
-            self._end()
+            self._end(claim.keeping)
         finally:
-            self._end_turn()
+            self._holding.leave(claim)
         return True
 
-    def _end_turn(self) -> None:
-        self._inside = 0
-        self._turn.release()
-
-    def _begin(self, keeping: Kept) -> None:
-        self._keeping, self._ended = keeping, threading.Event()
-        self._keeping.on_disowned = self._ended.set
+    def _begin(self, claim: Claim[Kept]) -> None:
+        keeping, self._ended = claim.keeping, threading.Event()
+        keeping.on_disowned = self._ended.set
         candidates = self._connections.candidates
-        candidates.add(self._keeping)
+        candidates.add(keeping)
         try:
-            self._connections.run(self._keeping.begin())
+            self._connections.run(self._holding.begin(claim))
             candidates.require_open()
         except BaseException as error:
             if not isinstance(error, Exception) or is_from_signal_handler(error):  # such as Ctrl-C
                 with contextlib.suppress(EtcdError):
-                    self._end()
-            self._keeping.disown()
-            candidates.forget(self._keeping)
+                    self._end(keeping)
+            keeping.disown()
+            candidates.forget(keeping)
             raise
-        start_thread(f"etcdpy keeps {self._keeping.key}", partial(self._keep, self._keeping, self._ended))
+        start_thread(f"etcdpy keeps {keeping.key}", partial(self._keep, keeping, self._ended))
 
-    def _end(self) -> None:
+    def _end(self, keeping: Kept) -> None:
         try:
-            self._connections.run(self._keeping.end())
+            self._connections.run(keeping.end())
         except LeaseLost:
-            self._connections.candidates.forget(self._keeping)
+            self._connections.candidates.forget(keeping)
             raise
-        self._connections.candidates.forget(self._keeping)
+        self._connections.candidates.forget(keeping)
 
     def _keep(self, keeping: Kept, ended: threading.Event) -> None:
         with contextlib.suppress(Interrupted, ClientClosed):
             self._connections.run(keeping.keep(), ended)
+            ended.set()
+            if self._connections.run(keeping.discard()):
+                self._connections.candidates.forget(keeping)
 
 
 class Acquirable(Held[Kept]):
@@ -122,7 +116,8 @@ class Acquirable(Held[Kept]):
 
     def acquire(self, blocking: bool = True, timeout: float | None = -1) -> bool:
         """Returns True with the lock. Returns False if it is not free within `timeout` seconds, or at once with
-        `blocking=False`. Without these, it waits as `with` does, and raises TimeoutError after the lock's `wait`."""
+        `blocking=False`. Without these, it waits as `with` does, and raises TimeoutError after the lock's `wait`.
+        After a loss, it acquires the lock again, with no need for `release`."""
         seconds = acquire_seconds(blocking, timeout)
         try:
             self._acquire(seconds)
@@ -134,12 +129,12 @@ class Acquirable(Held[Kept]):
 
     def release(self) -> None:
         """Any thread may call it. Raises RuntimeError unless the lock was acquired, and LeaseLost if it was lost."""
-        if not self._release():
+        if not self._release(self._caller()):
             raise RuntimeError(f"{self._keeping.key} can't be released, because it is not acquired")
 
     def locked(self) -> bool:
         """Whether this object was acquired, and not yet released. Only `held` tells that the lock isn't lost."""
-        return self._holder == os.getpid()
+        return self._holding.is_acquired
 
 
 class HeldLock(Acquirable[Lock]):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from abc import abstractmethod
 from collections.abc import Callable
+from enum import Enum, auto
 from typing import Final
 
 from etcdpy.client.errors import CompareFailed, EtcdError, KeyNotFound, LeaseLost, Unavailable, UnknownOutcome
@@ -14,6 +15,15 @@ from etcdpy.client.search import BaseSession
 
 REFRESHES_PER_TTL: Final = 3
 RETRY_SECONDS: Final = 0.2
+
+
+class Phase(Enum):
+    """`holding.py` lists the transitions. A key is in doubt while it is HELD and its TTL has passed."""
+
+    PENDING = auto()
+    HELD = auto()
+    LOST = auto()
+    RELEASED = auto()
 
 
 class Keeping:
@@ -31,15 +41,27 @@ class Keeping:
         self._every = ttl / REFRESHES_PER_TTL
         self._refreshes_at = 0.0
         self._ends_at = 0.0
-        self._is_lost = False
-        self._is_owner = False
+        self._phase = Phase.PENDING
+        self._is_lost = False  # the cluster has refused a renewal; a pending owner then creates a new key
+        self._is_discarded = False
         self._process = os.getpid()
 
     @property
     def held(self) -> bool:
         """Whether the key surely still exists. This reads the clock, so it is also correct directly after a pause of
-        the whole process."""
-        return self._is_owner and not self._is_lost and now() < self._ends_at and not self._is_inherited
+        the whole process. Reading it makes a loss final, so read it only to tell the program."""
+        if self._phase is Phase.HELD and not (self._is_renewable and now() < self._ends_at):
+            self._phase = Phase.LOST
+        return self._phase is Phase.HELD
+
+    @property
+    def _is_renewable(self) -> bool:
+        return self._phase is Phase.HELD and not self._is_lost and not self._is_inherited
+
+    @property
+    def _needs_removal(self) -> bool:
+        """Whether the cluster may still store something of this owner."""
+        return not (self._is_lost or self._is_discarded)
 
     @property
     def seconds_left(self) -> float:
@@ -67,8 +89,12 @@ class Keeping:
 
     def disown(self) -> None:
         """Makes `held` false, before the key is withdrawn and another client can get it."""
-        self._is_owner = False
-        if (wake := self.on_disowned) is not None:
+        self._phase = Phase.RELEASED
+        self.stop_renewing()
+
+    def stop_renewing(self) -> None:
+        wake, self.on_disowned = self.on_disowned, None  # a cancelled task refers to this object: avoid the cycle
+        if wake is not None:
             wake()
 
     @abstractmethod
@@ -76,22 +102,46 @@ class Keeping:
         """One attempt to remove the key, also that of an unfinished `begin`."""
 
     def keep(self) -> Flow[None]:
-        """Refreshes the key until it is lost."""
-        while not self._is_lost:
+        """Refreshes the key until it is lost. Run `discard` afterwards."""
+        while self._is_renewable:
             yield Sleep(max(self._refreshes_at - now(), 0.0))
-            if self._is_inherited:  # greenlets and tasks survive a fork
-                return
-            yield from self._refresh_once()
+            if self._is_renewable:  # the program may have looked meanwhile; greenlets and tasks survive a fork
+                yield from self._refresh_once()
+        if self._phase is Phase.HELD:
+            self._phase = Phase.LOST
+
+    def discard(self) -> Flow[bool]:
+        """Remove a lost key as soon as a member answers: a new leader would grant it another TTL. Returns False if
+        `end` or the client's `close` has taken over."""
+        while self._phase is Phase.LOST and not self._is_inherited:
+            yield from self.discard_once()
+            if not self._needs_removal:
+                return True
+            yield Sleep(RETRY_SECONDS)
+        return False
+
+    def discard_once(self) -> Flow[None]:
+        if not self._needs_removal:
+            return
+        try:
+            yield from self.withdraw(min(self._every, self._session.timeout))
+        except (Unavailable, UnknownOutcome, CompareFailed):
+            return
+        except EtcdError:
+            pass  # the key is gone, or its TTL must remove it
+        self._is_discarded = True
 
     def end(self) -> Flow[None]:
         """Removes the key. Raises LeaseLost if it was lost before. If no member answers, the TTL removes the key."""
         if self._is_inherited:
             return
         was_held = self.held
-        self._is_owner = False
+        self.disown()
+        if self._is_lost:
+            yield from self.discard_once()
         may_be_removed = False
         deadline = now() + min(self._ttl, self._session.timeout)
-        while not self._is_lost and now() < deadline:
+        while not (self._is_lost or self._is_discarded) and now() < deadline:
             try:
                 yield from self._remove()
                 break

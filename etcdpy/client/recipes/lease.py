@@ -5,7 +5,7 @@ from __future__ import annotations
 from etcdpy.client.errors import CompareFailed, KeyNotFound, Unavailable, UnknownOutcome
 from etcdpy.client.flow import Flow, now
 from etcdpy.client.keys import await_earlier_writes, delete, get, put, refresh
-from etcdpy.client.recipes.keeping import Keeping
+from etcdpy.client.recipes.keeping import Keeping, Phase
 from etcdpy.client.session import Session
 
 
@@ -36,7 +36,7 @@ class Lease(Keeping):
             except Unavailable as error:
                 raise UnknownOutcome("the key may exist until its TTL ends", cause=error.cause) from None
         self._created, self._modified = event.node.created_index, event.index
-        self._is_owner = True
+        self._phase = Phase.HELD
         self._lives_from(asked)
 
     def _refresh(self) -> Flow[None]:

@@ -15,7 +15,7 @@ from typing import Final
 from etcdpy.client.errors import EtcdError, KeyNotFound, Unavailable, UnknownOutcome
 from etcdpy.client.flow import Flow, Sleep, now
 from etcdpy.client.keys import await_earlier_writes, delete, get, post, refresh
-from etcdpy.client.recipes.keeping import RETRY_SECONDS, Keeping
+from etcdpy.client.recipes.keeping import RETRY_SECONDS, Keeping, Phase
 from etcdpy.client.session import Session
 from etcdpy.client.values import Node
 from etcdpy.client.watching import await_change
@@ -69,7 +69,7 @@ class Lock(Keeping):
                 yield from await_change(self._session, ahead.key, ahead.index, seconds)
             if now() >= self._refreshes_at:
                 yield from self._refresh_once()
-        self._is_owner = True
+        self._phase = Phase.HELD
 
     def _enter(self) -> Flow[None]:
         asked = now()

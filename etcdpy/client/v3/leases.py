@@ -11,7 +11,7 @@ from etcdpy.base.protocol.status import RESOURCE_EXHAUSTED
 from etcdpy.client.errors import EtcdError, KeyNotFound, LeaseLost, Unavailable, UnknownOutcome
 from etcdpy.client.flow import Flow, now
 from etcdpy.client.keys import checked_ttl
-from etcdpy.client.recipes.keeping import Keeping
+from etcdpy.client.recipes.keeping import Keeping, Phase
 from etcdpy.client.v3.session import Request, Session
 from etcdpy.client.v3.statuses import LEASE_EXISTS, LEASE_NOT_FOUND
 from etcdpy.client.v3.values import LeaseOrId, lease_id
@@ -67,12 +67,12 @@ class Lease(Keeping):
 
     def begin(self) -> Flow[None]:
         yield from self._grant(None)
-        self._is_owner = True
+        self._phase = Phase.HELD
 
-    def end(self) -> Flow[None]:
-        if self._is_lost and not self._is_inherited:  # the lease may exist: a renewal can fail for other reasons
-            yield from self._abandon()
-        yield from super().end()
+    @property
+    def _needs_removal(self) -> bool:
+        """The lease may exist after a refused renewal, for example if only a lock's key was deleted."""
+        return not self._is_discarded
 
     def withdraw(self, timeout: float) -> Flow[None]:
         return revoke(self._session, self.id, self._timeout(timeout), waits=False)

@@ -9,7 +9,7 @@ from typing import cast
 
 from etcdpy.client.errors import EtcdError, KeyNotFound, LeaseLost, Unavailable
 from etcdpy.client.flow import Flow, Sleep, now
-from etcdpy.client.recipes.keeping import RETRY_SECONDS
+from etcdpy.client.recipes.keeping import RETRY_SECONDS, Phase
 from etcdpy.client.v3.codec import to_bytes
 from etcdpy.client.v3.keys import read
 from etcdpy.client.v3.leases import Lease, new_id
@@ -57,7 +57,7 @@ class Lock(Lease):
         except (EtcdError, TimeoutError):
             yield from self._abandon()
             raise
-        self._is_owner = True
+        self._phase = Phase.HELD
 
     @property
     def _request_timeout(self) -> float:

@@ -2,12 +2,14 @@
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, nullcontext, suppress
 
 import anyio
 import pytest
 
 from etcdpy import client as v2
 from etcdpy.client import v3
+from etcdpy.client.flow import now
 from etcdpy.testing.cluster import eventually
 
 
@@ -111,4 +113,100 @@ def test_a_release_may_be_the_last_step_of_a_cancelled_program(api, etcd, etcdpy
                 await removal
 
     asyncio.run(main())
+    assert keys(etcd) == []
+
+
+@pytest.fixture
+def pass_the_ttl(monkeypatch):
+    """Only for the client. The key stays, as it does while the cluster has no quorum."""
+
+    def advance():
+        ttls.append(600)
+
+    ttls = []
+    for module in ("recipes.keeping", "recipes.holding", "recipes.lock", "v3.locks", "v3.leases"):
+        monkeypatch.setattr(f"etcdpy.client.{module}.now", lambda: now() + sum(ttls))
+    return advance
+
+
+@pytest.mark.parametrize("in_block", [False, True])
+def test_a_lost_lock_is_acquired_again_without_a_release(etcd, pass_the_ttl, in_block):
+    lock = etcd.lock("/l", ttl=600)
+    with lock if in_block else nullcontext(lock.acquire()):
+        token = lock.token
+        pass_the_ttl()
+        assert not lock.held
+        assert lock.acquire(blocking=False)
+        assert (lock.held, lock.token > token, len(keys(etcd))) == (True, True, 1)
+    assert lock.locked() != in_block
+
+
+@pytest.mark.parametrize("in_block", [False, True])
+def test_a_child_task_acquires_a_lost_lock_for_its_parent(api, etcd, etcdpy_url, pass_the_ttl, in_block):
+    async def main():
+        async with api.AsyncClient(etcdpy_url, timeout=60) as client:
+            lock = client.lock("/l", ttl=600)
+            async with lock if in_block else nullcontext(await lock.acquire()):
+                pass_the_ttl()
+                assert not lock.held
+                assert await asyncio.create_task(lock.acquire(blocking=False))
+            if not in_block:
+                await lock.release()
+            assert keys(etcd) == []
+
+    asyncio.run(main())
+
+
+@pytest.mark.usefixtures("frequent_refreshes")
+def test_a_holder_that_never_read_held_acquires_a_deleted_lock_again(etcd, monkeypatch):
+    """It may have learned of the loss from its guard."""
+    monkeypatch.setattr("etcdpy.client.recipes.holding.POLL_SECONDS", 0.01)
+    lock = etcd.lock("/l", ttl=60)
+    lock.acquire()
+    etcd.delete(*keys(etcd))
+    assert lock.acquire(timeout=30)
+
+
+def test_a_former_holder_does_not_release_the_lock_of_another_thread(etcd, pass_the_ttl):
+    lock = etcd.lock("/l", ttl=600)
+    lock.acquire()
+    pass_the_ttl()
+    assert not lock.held
+    with ThreadPoolExecutor(1) as thread:
+        assert thread.submit(lock.acquire, False).result()
+        with pytest.raises(v2.LeaseLost):
+            lock.release()
+        assert (lock.held, len(keys(etcd))) == (True, 1)
+
+
+def test_a_block_keeps_other_threads_out_after_a_loss(etcd, pass_the_ttl):
+    with ThreadPoolExecutor(1) as thread, suppress(v2.LeaseLost), etcd.lock("/l", ttl=600) as lock:
+        pass_the_ttl()
+        assert not thread.submit(lambda: lock.held or lock.acquire(False)).result()
+
+
+@pytest.mark.parametrize("release", ["block", "awaited", "background"])
+@pytest.mark.parametrize("seconds", [0, 0.02])
+def test_a_timeout_is_honoured_right_after_a_release_while_another_task_waits(api, etcdpy_url, release, seconds):
+    async def main():
+        async with api.AsyncClient(etcdpy_url, timeout=60) as client, asyncio.timeout(10):
+            lock = client.lock("/l", ttl=600)
+            async with lock if release == "block" else nullcontext(await lock.acquire()):
+                waiter = asyncio.create_task(lock.acquire())
+                await asyncio.sleep(0)
+            if release == "awaited":
+                await lock.release()
+            elif release == "background":
+                lock.release()
+            assert (await lock.acquire(timeout=seconds), await waiter) == (False, True)
+
+    asyncio.run(main())
+
+
+def test_a_block_that_outlives_its_thread_can_be_acquired_again(etcd, pass_the_ttl):
+    with ExitStack() as stack:
+        with ThreadPoolExecutor(1) as thread:
+            lock = thread.submit(stack.enter_context, etcd.lock("/l", ttl=600)).result()
+        pass_the_ttl()
+        assert (lock.held, lock.acquire(False)) == (False, True)
     assert keys(etcd) == []

@@ -13,7 +13,7 @@ from typing import Self, TypeVar
 
 from etcdpy.base.daemon_threads import start_thread
 from etcdpy.client.aio.connections import Connections
-from etcdpy.client.aio.recipes import AsyncAcquirable, AsyncHeld
+from etcdpy.client.aio.recipes import AsyncAcquirable, AsyncHeld, wait_for_event
 from etcdpy.client.aio.watch import AsyncChanges
 from etcdpy.client.flow import now
 from etcdpy.client.v3 import leases
@@ -56,14 +56,13 @@ class _Leased(AsyncHeld[Kept]):
         return self._keeping.id
 
     async def wait_lost(self, timeout: float | None = None) -> bool:  # noqa: ASYNC109 - it is a result, and no error
-        """Returns True as soon as `held` is false, and False after the timeout."""
+        """Returns True as soon as `held` is false, and False after the timeout. True is final, as with `held`."""
         deadline = now() + seconds_of("timeout", timeout)
-        keeping, task = self._keeping, self._task
-        while keeping.held:
+        keeping, ended = self._keeping, self._ended
+        while self._keeping is keeping and self.held:
             if now() >= deadline:
                 return False
-            seconds = min(deadline - now(), keeping.seconds_left, leases.LONGEST_WAIT_SECONDS)
-            await (asyncio.sleep(seconds) if task is None or task.done() else asyncio.wait([task], timeout=seconds))
+            await wait_for_event(ended, min(deadline - now(), keeping.seconds_left, leases.LONGEST_WAIT_SECONDS))
         return True
 
 

@@ -56,19 +56,14 @@ class _Leased(Held[Kept]):
         return self._keeping.id
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Returns True as soon as `held` is false, and False after the timeout."""
+        """Returns True as soon as `held` is false, and False after the timeout. True is final, as with `held`."""
         deadline = now() + seconds_of("timeout", timeout)
         keeping, ended = self._keeping, self._ended
-        while keeping.held:
+        while self._keeping is keeping and self.held:
             if now() >= deadline:
                 return False
             ended.wait(min(deadline - now(), keeping.seconds_left, leases.LONGEST_WAIT_SECONDS))
         return True
-
-    def _keep(self, keeping: Kept, ended: threading.Event) -> None:
-        super()._keep(keeping, ended)
-        if not keeping.held:
-            ended.set()
 
 
 class HeldLease(_Leased[leases.Lease]):
