@@ -297,7 +297,9 @@ class Applier:
     def header(self) -> bytes:
         """The content of a snapshot besides the state of the state machine."""
         first_state = self.first_state.pack()
-        version = [] if self._version.current == FIRST and not first_state else [self._version.pack()]
+        snapshot_tag = getattr(self._state_machine, "snapshot_tag", None)
+        tag = snapshot_tag() if snapshot_tag else ""
+        version = [] if self._version.current == FIRST and not (first_state or tag) else [self._version.pack() + tag]
         return pack_value([self._membership.pack(), self.stamp_ns, *version, *first_state])
 
     def restore(self, snapshot: Snapshot | None) -> None:
@@ -318,6 +320,8 @@ class Applier:
         self._state_machine.load(pieces)
         for _ in pieces:  # the end of the file may be damaged, too
             pass
+        if verify_snapshot := getattr(self._state_machine, "verify_snapshot", None):
+            verify_snapshot(version)
         self.applied_index, self.applied_term = snapshot.index, snapshot.term
         self._begun, self._results = None, []
         self._proposals.never_repeat_waiting()

@@ -67,7 +67,10 @@ class StateMachine(Protocol):
     - `version_restored(version)` gets the version in a snapshot, before `load`.
     - `freeze() -> FrozenState` must be quick. With it, a snapshot needs neither a child process nor a pause.
     - `load_first_state(pieces)` is like `load`, for founders that may begin with different states (`first_state`).
-    - `digest() -> bytes | str | int` is equal for equal states. The members of `open_member` compare it.
+    - `digest() -> bytes | str | int` is equal for equal states. The members of `open_member` compare it, and
+      verify it after `load`. Increment `digest_version`, which defaults to 1, when its definition changes.
+    - `snapshot_tag() -> str` is appended to the version in a snapshot header, and `verify_snapshot(version)` gets that
+      string after `load`. `open_member` supplies both, to store the digest.
     - `dump_bytes() -> int` is a quick estimate of a dump's size, rather too high. The member keeps room for it.
     - `adds_data(command) -> bool`: such commands are refused when space is short, so that deletions still have room.
     """

@@ -45,7 +45,7 @@ REST_FACTOR: Final = 100
 
 
 class StateDiffers(Exception):
-    """After the same commands, this member's `digest` is not that of the majority. So the member stops."""
+    """This member's `digest` differs from the majority's, or from that of the snapshot it has loaded, so it stops."""
 
 
 def majority_digest(digests: Mapping[int, str], voters: Collection[int]) -> str | None:
