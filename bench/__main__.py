@@ -15,7 +15,7 @@ from pathlib import Path
 
 import click
 
-from . import large, plots
+from . import large, latency, plots
 from .errors import BenchError
 from .files import DATA, ETCD_V3, NEWEST_ETCD, NO_ETCD_V3, NO_NEWEST_ETCD, allow_open_files, result_path
 from .generators import limits
@@ -27,19 +27,31 @@ from .result import ETCD, ETCD_FOR_GO_CLIENT, ETCD_FOR_V3, ETCDPY, Result
 from .scale import FULL, QUICK, Scale
 from .servers import Product
 from .versions import BASELINE, comparison
-from .workloads import AGAINST_ETCD_V3, GO_CLIENT, HEADLINES, ONCE, PARTS, QUICK_PARTS, WITHOUT_ETCD, Figure, Figures
+from .workloads import (
+    AGAINST_ETCD_V3,
+    AGAINST_NEWEST_ETCD,
+    GO_CLIENT,
+    GROUPS,
+    HEADLINES,
+    ONCE,
+    PARTS,
+    QUICK_PARTS,
+    WITHOUT_ETCD,
+    Figure,
+    Figures,
+)
 from .wrk import check_installed
 
 _NEWER_ETCDS = (
     (ETCD_FOR_V3, AGAINST_ETCD_V3, Product(ETCD, str(ETCD_V3)), NO_ETCD_V3),
-    (ETCD_FOR_GO_CLIENT, frozenset({GO_CLIENT}), Product(ETCD, str(NEWEST_ETCD), has_v2=False), NO_NEWEST_ETCD),
+    (ETCD_FOR_GO_CLIENT, AGAINST_NEWEST_ETCD, Product(ETCD, str(NEWEST_ETCD), has_v2=False), NO_NEWEST_ETCD),
 )
 
 
 @click.command()
 @click.option("--quick", is_flag=True, help="Takes less than two minutes. The figures are less precise.")
 @click.option(
-    "--part", "parts", multiple=True, type=click.Choice(list(PARTS)), help="Measure only this part (repeatable)."
+    "--part", "parts", multiple=True, type=click.Choice([*PARTS, *GROUPS]), help="Measure only this part (repeatable)."
 )
 @click.option("--etcd", default="etcd", show_default=True, help="The etcd program.")
 @click.option("--etcdpy", default=str(Path(sys.executable).with_name("etcdpy")), help="The etcdpy program.")
@@ -71,6 +83,7 @@ def main(
     DATA.mkdir(exist_ok=True)
     scale = QUICK if quick else FULL
     scale = scale._replace(rounds=rounds or scale.rounds, seconds=seconds or scale.seconds)
+    parts = tuple(part for name in parts for part in GROUPS.get(name, (name,)))
     chosen = parts or (QUICK_PARTS if quick else tuple(PARTS))
     try:
         allow_open_files()
@@ -109,7 +122,7 @@ def _measure(
             etcds |= dict.fromkeys(chosen, newer)
     also = (plain,) if plain else ()
     result = Result(_now(), scale, describe(DATA), versions, {}, {product.name: [] for product in products + also}, [])
-    if not {*large.PARTS, "disk", "https", GO_CLIENT} >= set(parts):  # these use none of the generators
+    if not {*large.PARTS, *latency.PARTS, "disk", "https", GO_CLIENT} >= set(parts):  # these use none of the generators
         _collect(limits(scale), result.limits, "generators")
     for number in range(1, scale.rounds + 1):
         for rounds in result.rounds.values():

@@ -6,7 +6,7 @@ import statistics
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from . import go_client, grpc, h2load, large, noisy, stalls
+from . import go_client, grpc, h2load, large, latency, noisy, stalls
 from .scale import PACE, PAUSE_MS, WATCHERS, Scale
 from .workloads import Figures
 
@@ -130,6 +130,8 @@ def table(scale: Scale) -> tuple[Row, ...]:
         *_noise_rows(),
         *_move_rows(scale),
         *_large_rows(scale),
+        *_latency_rows("v3", "Go client"),
+        *_latency_rows("v2", "v2"),
     )
 
 
@@ -218,6 +220,23 @@ def _large_rows(scale: Scale) -> Iterator[Row]:
     for part, objects in large.sizes(scale).items():
         for work, figure, unit, goal in rows:
             yield Row(f"{objects:,} objects of 6 KB: {work}", f"{part}.{figure}", unit, goal)
+
+
+def _latency_rows(api: str, client: str) -> Iterator[Row]:
+    one_round_trip = at_most(1.2 * latency.REGION_MS, against_etcd=False)
+    for name, scenario in latency.SCENARIOS.items():
+        for step in scenario.steps:
+            for stream in step.streams:
+                work = f"{client}, {scenario.title}: {stream.kind.title} on the {step.role}, p50"
+                figure = latency.figure(api, name, step, stream)
+                is_distant_read = (name, step.role, stream.name) == ("regions", "follower", "read")
+                yield Row(work, f"{figure}.p50.ms", "ms", one_round_trip if is_distant_read else at_most(1))
+                if name in latency.ONE_SLOW_DISK:
+                    goal = at_most(1.5, against_etcd=False)
+                    yield Row(f"{work}, against healthy disks", f"{figure}.slowdown.part", "", goal)
+    yield Row(
+        f"{client}, failover with fsyncs of {latency.FAILOVER_MS} ms", f"latency.{api}.failover.s", "s", at_most(1)
+    )
 
 
 def at_least(bound: float, *, against_etcd: bool = True) -> Goal:

@@ -52,7 +52,8 @@ class Product(NamedTuple):
 class Plan(NamedTuple):
     """The ports and the data directory of a cluster. Each member has a client port and a peer port.
 
-    With `grpc_ports`, the client ports serve only HTTP.
+    With `grpc_ports`, the client ports serve only HTTP. With `relay_ports`, members advertise these instead of their
+    peer ports. `launchers` has a prefix for each member's command.
     """
 
     product: Product
@@ -61,6 +62,8 @@ class Plan(NamedTuple):
     peer_ports: tuple[int, ...]
     certificates: Certificates | None = None
     grpc_ports: tuple[int, ...] = ()
+    relay_ports: tuple[int, ...] = ()
+    launchers: tuple[tuple[str, ...], ...] = ()
 
 
 class Member(NamedTuple):
@@ -172,7 +175,8 @@ def start(planned: Plan, number: int, flags: Sequence[str]) -> Member:
     address = Address(planned.client_ports[number], certificates.client_context() if certificates else None)
     grpc_port = planned.grpc_ports[number] if planned.grpc_ports else None
     own = [*_flags(planned, number), *_client_url_flags(address, grpc_port), *_tls_flags(certificates)]
-    command = [planned.product.program, *own, "--data-dir", str(data_dir), *flags]
+    launcher = planned.launchers[number] if planned.launchers else ()
+    command = [*launcher, planned.product.program, *own, "--data-dir", str(data_dir), *flags]
     with _log(planned.directory, name).open("ab") as log:
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
     return Member(name, address, data_dir, process, planned.product.has_v2, grpc_port)
@@ -180,12 +184,13 @@ def start(planned: Plan, number: int, flags: Sequence[str]) -> Member:
 
 def _flags(planned: Plan, number: int) -> list[str]:
     scheme = "https" if isinstance(planned.certificates, MutualCertificates) else "http"
-    peers = [f"{scheme}://{HOST}:{port}" for port in planned.peer_ports]
+    peers = [f"{scheme}://{HOST}:{port}" for port in planned.relay_ports or planned.peer_ports]
     return [
         *(["--enable-v2=true"] if planned.product.has_v2 else []),
         "--log-level=error",
         *("--name", f"m{number}"),
-        *("--listen-peer-urls", peers[number], "--initial-advertise-peer-urls", peers[number]),
+        *("--listen-peer-urls", f"{scheme}://{HOST}:{planned.peer_ports[number]}"),
+        *("--initial-advertise-peer-urls", peers[number]),
         *("--initial-cluster", ",".join(f"m{i}={peer}" for i, peer in enumerate(peers))),
         *("--initial-cluster-token", "bench"),
     ]

@@ -1,5 +1,5 @@
-// clientload makes calls with etcd's own client in a closed loop, and checks each response. It exits with 1 at the first
-// wrong one.
+// clientload makes calls with etcd's own client in a closed loop or at a fixed rate, and checks each response. It exits
+// with 1 at the first wrong one.
 //
 // It prints an empty line when its connections, keys and leases exist, and begins after a line of input. In the end it
 // prints throughput and latencies as JSON. It keeps its connections until the input ends. So the caller can measure a
@@ -40,6 +40,7 @@ var (
 	duration    = flag.Duration("duration", 0, "how long to run")
 	calls       = flag.Int("calls", 0, "how many calls to make at least")
 	pause       = flag.Duration("pause", 0, "how long a caller waits after each call")
+	rate        = flag.Int("rate", 0, "calls per second, of all callers together; 0 is a closed loop")
 	keys        = flag.Int("keys", 1000, "the number of keys")
 	valueBytes  = flag.Int("value-bytes", 100, "the size of a value")
 	caFile      = flag.String("ca", "", "the authority of the members' certificates; switches TLS on")
@@ -111,8 +112,15 @@ func measure(prepared []call) map[string]float64 {
 	inParallel(len(prepared), func(caller int) {
 		for {
 			since, number := time.Now(), int(started.Add(1))
+			if *rate > 0 { // a call that finds no free caller counts from its planned time
+				since = begun.Add(time.Duration(number) * time.Second / time.Duration(*rate))
+			}
 			if since.Sub(begun) >= *duration && number > max(*calls, 1) {
 				return
+			}
+			if early := time.Until(since); early > 0 {
+				time.Sleep(early)
+				since = time.Now()
 			}
 			ctx, cancel := context.WithTimeout(context.Background(), callDeadline)
 			prepared[caller](ctx, number)

@@ -36,6 +36,11 @@ var works = map[string]work{
 	"lease":      {grantAndRevoke, false},
 	"lock":       {lockAndUnlock, false},
 	"connect":    {connectAndGet, true},
+
+	"first-put":    {untilSuccess(tryPut), false},
+	"v2-first-put": {untilSuccess(tryV2Put), false},
+	"v2-put":       {v2Put, false},
+	"v2-range":     {v2QuorumGet, false},
 }
 
 func keyOf(number int) string {
