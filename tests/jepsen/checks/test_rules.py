@@ -239,6 +239,14 @@ def test_only_time_with_a_leader_counts_for_a_late_expiry() -> None:
     assert judge(history("ttl", text), "ttl")["expired in time"].conclusion == "passed"
 
 
+def test_slow_disks_excuse_a_late_expiry_only_while_no_write_succeeds() -> None:
+    reads = "; ".join(f"{time / 10}-{time / 10 + 0.01} read a" for time in range(1, 31))
+    run = history("ttl", f"0-0.1 write a ttl=1; {reads}", Fault("slow-disk", SECOND, 4 * SECOND, {"members": ["m1"]}))
+    assert judge(run, "ttl")["expired in time"].conclusion == "passed"
+    run.operations.extend(history("register", reads.replace("read", "write")).operations)
+    assert judge(run, "ttl")["expired in time"].conclusion == "violated"
+
+
 def test_wrong_clocks_excuse_an_early_expiry_only_if_all_members_were_down() -> None:
     text = "5-5.1 write a ttl=4; 7.5-7.6 read null"
     wrong = Fault("clock", 0, UNANSWERED, {"members": ["m1"]})
@@ -252,6 +260,8 @@ def test_wrong_clocks_excuse_an_early_expiry_only_if_all_members_were_down() -> 
         ([both], "violated"),
         ([wrong, both], "passed"),
         ([wrong, both._replace(name="io-error")], "passed"),
+        ([wrong, both._replace(name="slow-disk")], "violated"),
+        ([wrong, both._replace(name="slow-disk", value={**both.value, "crash": "kill"})], "passed"),
     ):
         run = history("ttl", text, *faults)._replace(run={"members": ["m1", "m2"]})
         assert judge(run, "ttl")["expired in time"].conclusion == expected

@@ -16,7 +16,7 @@ import itertools
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from tests.jepsen.history import UNANSWERED, History, Operation
+from tests.jepsen.history import UNANSWERED, Fault, History, Operation
 from tests.jepsen.verdict import PASSED, Verdict, violated
 
 SECOND: Final = 1_000_000_000
@@ -84,6 +84,10 @@ def _judge(sight: _Sight, changes: Sequence[Operation], time: _Time) -> Verdict:
     return PASSED
 
 
+def _restarts(fault: Fault) -> bool:
+    return fault.name in DOWN or "crash" in fault.value
+
+
 def clocks_may_have_counted_wrong(history: History, start: float, end: float) -> bool:
     """Whether all members may have been down after `start`, and clocks were wrong before `end`."""
     return _down_with_wrong_clocks(history, start, end) == 1
@@ -94,7 +98,7 @@ def _down_with_wrong_clocks(history: History, start: float, end: float) -> float
     faults = [fault for fault in history.faults if fault.start < end]
     if not any(fault.name == "clock" for fault in faults):
         return 0
-    down = [fault.value.get("members", ()) for fault in faults if fault.name in DOWN and fault.stop > start]
+    down = [fault.value.get("members", ()) for fault in faults if _restarts(fault) and fault.stop > start]
     members = set(history.run.get("members", ()))
     return len(members & set().union(*down)) / len(members) if members else 1
 
@@ -116,18 +120,24 @@ def _back_at(member: str, stop: float, served: Sequence[Operation]) -> float:
 class _Time:
     """When there was a leader, and when nobody knew the time.
 
-    The time of a full disk does not count: the leader still answers reads, but can't write that a key has expired."""
+    The time of a full disk does not count: the leader still answers reads, but can't write that a key has expired.
+    Slow disks can have the same effect, so only successful writes count during that fault."""
 
     def __init__(self, history: History) -> None:
         served = [op for op in history.operations if op.outcome == "ok" and op.f not in LOCAL]
-        known = (op.answered for op in served)
+        slow = [fault for fault in history.faults if fault.name == "slow-disk"]
+        known = (
+            op.answered
+            for op in served
+            if op.f in CHANGES or not any(fault.start < op.answered < fault.stop for fault in slow)
+        )
         full = [fault for fault in history.faults if fault.name == "disk-full"]
         self._successes = sorted(time for time in known if not any(fault.start < time < fault.stop for fault in full))
         self._history = history
         self._absences = [
             _Absence(member, fault.start, _back_at(member, fault.stop, served))
             for fault in history.faults
-            if fault.name in DOWN
+            if _restarts(fault)
             for member in fault.value.get("members", ())
         ]
 

@@ -21,6 +21,7 @@ from tests.jepsen.faults.planned_stop import PlannedStop
 from tests.jepsen.faults.power_cut import PowerCut
 from tests.jepsen.faults.restart import Restart
 from tests.jepsen.faults.slow import Slow
+from tests.jepsen.faults.slow_disk import SlowDisk
 from tests.jepsen.faults.small_volume import SmallVolume
 from tests.jepsen.faults.wiped_disk import WipedDisk
 
@@ -42,6 +43,7 @@ _ALL: Final = (
     DamagedFile,
     PlannedStop,
     Dns,
+    SlowDisk,
 )
 FAULTS: Final[Mapping[str, type[Fault]]] = {fault.name: fault for fault in _ALL}
 """By name, as in the history."""
