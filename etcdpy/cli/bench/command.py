@@ -7,7 +7,7 @@ import json
 import signal
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 import click
@@ -18,7 +18,7 @@ from etcdpy.cli.bench.load import Benchmark
 from etcdpy.cli.bench.result import Result, Workload
 from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.connection import Target
-from etcdpy.client import NoV2Api, PermissionDenied
+from etcdpy.client import EtcdError, NotADirectory, NoV2Api, PermissionDenied
 
 DEFAULT_TARGET: Final = 1000.0
 TARGET_SHARE_OF_RATE: Final = 0.95
@@ -26,13 +26,14 @@ TARGET_SHARE_OF_RATE: Final = 0.95
 MAX_BYTES_IN_FLIGHT: Final = 64 << 20
 
 
-def _bounded(parse: Callable[[str], float], lowest: str, highest: str) -> Callable[[str], float]:
+def _bounded(kind: str, parse: Callable[[str], float], lowest: str, highest: str) -> Callable[[str], float]:
     """Unlike click's ranges, this type rejects NaN and accepts durations."""
 
     def convert(text: str) -> float:
-        if not parse(lowest) <= parse(text) <= parse(highest):
-            raise ValueError(f"{text!r} is not between {lowest} and {highest}")
-        return parse(text)
+        with suppress(ValueError):
+            if parse(lowest) <= parse(text) <= parse(highest):
+                return parse(text)
+        raise ValueError(f"{text!r} is not {kind} between {lowest} and {highest}")
 
     return convert
 
@@ -41,18 +42,22 @@ def _bounded(parse: Callable[[str], float], lowest: str, highest: str) -> Callab
 @click.option("--api", type=click.Choice(["v2", "v3"]), default="v2", help="The API to write to.")
 @click.option("--clients", type=click.IntRange(1, 2048), default=64, metavar="N", help="Concurrent writers.")
 @click.option(
-    "--duration", type=_bounded(parse_duration, "1ms", "720h"), default="10s", metavar="DURATION", help="Time to write."
+    "--duration",
+    type=_bounded("a duration with a unit", parse_duration, "1ms", "720h"),
+    default="10s",
+    metavar="DURATION",
+    help="Time to write.",
 )
 @click.option("--value-size", type=click.IntRange(0), default=256, metavar="BYTES", help="Size of each value.")
 @click.option(
     "--rate",
-    type=_bounded(float, "0.001", "1e12"),
+    type=_bounded("a number", float, "0.001", "1e12"),
     metavar="N",
     help="Send N writes per second in total, and measure latency from each write's scheduled time.",
 )
 @click.option(
     "--target",
-    type=_bounded(float, "0", "1e12"),
+    type=_bounded("a number", float, "0", "1e12"),
     metavar="N",
     help="Required writes per second.  [default: 1000, or 95% of --rate]",
 )
@@ -84,13 +89,25 @@ def bench(cluster: Target, target: float | None, write_out: str | None, **flags:
     try:
         with asyncio.Runner(loop_factory=_new_event_loop) as runner:
             result = runner.run(_run(cluster, workload))
-    except NoV2Api as error:
-        raise click.ClickException(f"{error}. Or use --api v3.") from None
-    except PermissionDenied as error:
-        advice = f"The user needs read and write access below --prefix, which is {workload.prefix!r}."
-        raise click.ClickException(f"{error}. {advice}") from None
+    except EtcdError as error:
+        if advice := _advice(error, workload):
+            raise click.ClickException(f"{error}. {advice}") from None
+        raise
     click.echo(json.dumps(result.as_json()) if write_out == "json" else "\n".join(result.lines()))
     sys.exit(0 if result.passed else 1)
+
+
+def _advice(error: EtcdError, workload: Workload) -> str | None:
+    """Names the flag to change after an error that prevented the run."""
+    if isinstance(error, NoV2Api):
+        return "Or use --api v3."
+    if isinstance(error, PermissionDenied):
+        return f"Log in as a user who may read and write below --prefix, which is {workload.prefix!r}."
+    if isinstance(error, NotADirectory):
+        return f"In v2, --prefix {workload.prefix!r} must not be a leaf or below a leaf."
+    if "too large" in str(error) or "larger than max" in str(error):
+        return f"--value-size {workload.value_size} exceeds the cluster's request size limit."
+    return None
 
 
 def _new_event_loop() -> asyncio.AbstractEventLoop:

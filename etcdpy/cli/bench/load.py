@@ -116,7 +116,7 @@ class Benchmark:
         rate, duration = self._workload.rate, self._workload.duration
         while (began := perf_counter()) < start + duration and not (rate and self._sent >= rate * duration):
             if self._sent >= self._allowance.writes:
-                self._result.stop_early("more writes would bring the store too close to its quota")
+                self._result.stop_early("the run has used its share of the store's quota")
                 return
             self._sent = number = self._sent + 1
             if rate:

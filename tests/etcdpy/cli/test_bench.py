@@ -264,6 +264,34 @@ def test_an_invalid_flag_is_named_with_its_value(cluster, flag):
     assert all(word in outcome.errors for word in flag.split())
 
 
+@pytest.mark.parametrize(
+    ("flags", "advice"),
+    [
+        ("--prefix /leaf/below", "--prefix '/leaf/below'"),
+        ("--value-size 12000000", "--value-size 12000000"),
+        ("--api v3 --value-size 1800000", "--value-size 1800000"),
+        ("--api v3 --value-size 3000000", "--value-size 3000000"),
+    ],
+)
+@pytest.mark.long
+def test_a_flag_that_the_cluster_rejects_is_named_with_its_value(cluster, etcd, flags, advice):
+    etcd.set("/leaf", "precious")
+    assert advice in etcdpyctl(command(cluster, flags)).errors
+    assert (contents(cluster, "v2"), contents(cluster, "v3")) == ({"/leaf": "precious"}, {})
+
+
+def test_a_duration_without_a_unit_gets_an_example():
+    assert "between 1ms and 720h" in etcdpyctl("bench --duration 10").errors
+
+
+@pytest.mark.long
+def test_a_disabled_quota_allows_a_bounded_run(monkeypatch):
+    monkeypatch.setattr("etcdpy.cli.bench.quota.MAX_GROWTH_BYTES", QUOTA // 2)
+    with Cluster(1, flags=["--quota-backend-bytes=-1"]) as cluster:
+        _, report = bench(cluster, "--api v3 --duration 20s --rate 100 --value-size 50000")
+    assert 0 < report["acknowledged"] * 50_000 < QUOTA // 2
+
+
 @pytest.mark.parametrize(("cpu_seconds", "is_bound"), [(9.5, True), (4, False)])
 def test_it_says_when_its_own_cpu_is_the_bottleneck(cpu_seconds, is_bound):
     result = Result(WORKLOAD, "/")
