@@ -79,6 +79,15 @@ def test_a_disabled_quota_allows_a_bounded_run(version, monkeypatch):
         check_that_v3_stops_before_the_quota(cluster, 50_000)
 
 
+def test_it_works_through_the_grpc_proxy(cluster):
+    with reserved_ports(1) as (port,):
+        address = f"127.0.0.1:{port}"
+        proxy = [tool("etcd", "3.5.36"), "grpc-proxy", "start", f"--listen-addr={address}"]
+        with serving([*proxy, f"--endpoints={cluster.endpoints[0]}"], address):
+            words = f"bench --api v3 --clients 4 --duration 100ms --target 0 --no-sync --endpoints {address}"
+            assert etcdpyctl(f"{words},{cluster.endpoints[0]}").code == 0
+
+
 def test_it_suggests_v3_if_there_is_no_v2():
     with etcd("3.7.5") as cluster:
         outcome = etcdpyctl(command(cluster, ""))

@@ -42,7 +42,12 @@ def _writes(method: Method, fields: Fields) -> bool:
 
 def members(session: Session) -> Flow[list[Member]]:
     return [
-        Member(f"{one['ID']:x}", one.get("name", ""), tuple(one.get("peerURLs", ())), tuple(one.get("clientURLs", ())))
+        Member(
+            f"{one.get('ID', 0):x}",
+            one.get("name", ""),
+            tuple(one.get("peerURLs", ())),
+            tuple(one.get("clientURLs", ())),
+        )
         for one in (yield from call(session, "Cluster.MemberList", {})).get("members", ())
     ]
 
