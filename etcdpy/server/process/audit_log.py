@@ -33,6 +33,8 @@ log = logging.getLogger(logger_name(__name__))
 WARNING_SECONDS: Final = 60.0
 """The time between two warnings about lines that can't be written."""
 BLOCKED_SECONDS: Final = 2.0
+BLOCKED_TICKS: Final = 8
+"""`BLOCKED_SECONDS` are counted in ticks. A pause of the process also stops the thread, and counts as only one tick."""
 MAX_QUEUED_BYTES: Final = 64 << 20
 CLOSE_SECONDS: Final = 0.5
 RETRY_SECONDS = 1.0
@@ -97,10 +99,14 @@ class AuditLog:
     def _begin_batch(self) -> None:
         loop = asyncio.get_running_loop()
         batch, self._next = self._next, _Batch()
-        self._timer = loop.call_later(BLOCKED_SECONDS, self._block)
+        self._count_down(BLOCKED_TICKS)
         self._batches.put((batch, loop))
 
-    def _block(self) -> None:
+    def _count_down(self, ticks: int) -> None:
+        if ticks:
+            loop = asyncio.get_running_loop()
+            self._timer = loop.call_later(BLOCKED_SECONDS / BLOCKED_TICKS, self._count_down, ticks - 1)
+            return
         self._is_blocked = True
         log.warning(
             "the audit log is blocked, so changes are refused: check the program that reads it, or its disk",

@@ -8,6 +8,8 @@ import json
 import os
 import re
 import shutil
+import threading
+import time
 from pathlib import Path
 
 import pytest
@@ -60,3 +62,27 @@ def test_the_next_reader_of_a_pipe_gets_the_kept_lines_without_a_new_change(
         with path.open() as reader:
             assert [json.loads(reader.readline())["index"] for _ in range(2)] == [0, 1]
     assert caplog.records[-1].__dict__["fields"] == {"lost_lines": 2}
+
+
+def test_a_pause_of_the_whole_process_does_not_count_as_a_blocked_log(tmp_path, monkeypatch, caplog):
+    resumed, paused_seconds = threading.Event(), 0
+    monkeypatch.setattr(audit_file.AuditFile, "write", lambda *_: resumed.wait())
+
+    async def scenario(audit):
+        nonlocal paused_seconds
+        asyncio.get_running_loop().time = lambda: time.monotonic() + paused_seconds
+        audit.add("root", "1.1.1.1", "set", "/a", 1)
+        audit.when_written(lambda: None)
+        paused_seconds = 60
+        await asyncio.sleep(0.001)  # overdue timers fire before the thread runs again
+        refuses = audit.refuses_change()
+        resumed.set()
+        await audit.written()
+        return refuses
+
+    with (
+        contextlib.closing(AuditLog(str(tmp_path / "audit"))) as audit,
+        asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner,
+    ):
+        assert not runner.run(scenario(audit))
+    assert caplog.messages == []
