@@ -47,4 +47,7 @@ def _steps(keys: Keyspace, versions: FrozenKeys, revision: int) -> Generator[Non
 
 def _is_kept(record: Record, keys: Keyspace, revision: int, living: int) -> bool:
     """Of the compacted versions, etcd takes those that still exist at the revision. If no key does, it takes all."""
-    return record in ranges.between(keys, record.key, b"", revision) if living else record.version > 0
+    if not living:
+        return record.version > 0
+    found = ranges.between(keys, record.key, b"", revision)
+    return any(record.is_same_version(one) for one in found)

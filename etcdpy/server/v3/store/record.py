@@ -34,6 +34,15 @@ class Record:
         self.previous = previous
         self.sub_revision = sub_revision
 
+    def is_same_version(self, other: Record) -> bool:
+        """Compares two records of one key. Use it instead of `is`, `==` or `in` for a record that may be older than
+        the history, because `repack.py` replaces those by copies."""
+        return (
+            self.mod_revision == other.mod_revision
+            and self.sub_revision == other.sub_revision
+            and self.version == other.version
+        )
+
     def __repr__(self) -> str:
         numbers = f"{self.create_revision}, {self.mod_revision}, {self.version}, {self.lease}"
         return f"Record({self.key!r}, {self.value!r}, {numbers})"

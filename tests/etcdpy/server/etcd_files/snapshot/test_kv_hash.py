@@ -1,5 +1,6 @@
 """Members agree on etcd's hash, whenever they have loaded a snapshot. tests/programs compares it with etcd."""
 
+from contextlib import nullcontext
 from random import Random
 
 import pytest
@@ -7,15 +8,17 @@ import pytest
 from cluster.members.cluster_version import Version
 from etcdpy.server.etcd_files.snapshot.kv_hash import kv_hash
 from etcdpy.server.snapshot_rows import unpacked
-from etcdpy.server.v3.commands import Compact, Put, Txn
+from etcdpy.server.v3.commands import Compact, DeleteRange, Put, Txn
 from etcdpy.server.v3.state_machine import VersionedStateMachine
+from etcdpy.server.v3.store.repack import repack
 
 
-def hash_of(machine):
+def hash_of(machine, between_steps=lambda: None):
     steps = kv_hash(machine.store.keys, machine.store.revision)
     try:
         while True:
             next(steps)
+            between_steps()
     except StopIteration as end:
         return end.value
 
@@ -35,3 +38,15 @@ def test_members_agree_before_and_after_an_upgrade(seed):
             assert len({(hash_of(member), b"".join(member.dump_store())) for member in members}) == 1
         rows = [row for row in unpacked(members[0].dump_store()) if isinstance(row, tuple)]
         assert max(map(len, rows)) == longest_row, "version 0.4 can read only six fields"
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_repacking_during_the_calculation_does_not_change_the_hash(seed):
+    dice, member = Random(seed), VersionedStateMachine()
+    for step in range(1, 260):
+        key = b"%d" % dice.randrange(60)
+        member.apply_one(Put(key, dice.randbytes(3)) if dice.random() < 0.8 else DeleteRange(key), 0)
+        if step % 50 == 0:
+            member.apply_one(Compact(member.store.revision - dice.randrange(9)), 0)
+            member.store.trim(dice.randrange(20, 100))
+    assert hash_of(member) == hash_of(member, lambda: list(repack(member.store, nullcontext)))
