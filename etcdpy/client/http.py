@@ -8,6 +8,10 @@ from typing import Any, Final
 
 from httptools import HttpParserCallbackError, HttpParserError, HttpResponseParser
 
+from etcdpy import __version__
+from etcdpy.base.protocol.startup import NOT_READY_HEADER, OWN_AGENT
+
+AGENT: Final = f"User-Agent: {OWN_AGENT}{__version__}\r\n"
 FORM: Final = "Content-Type: application/x-www-form-urlencoded\r\n"
 JSON: Final = "Content-Type: application/json\r\n"
 TLS_RECORDS: Final = (b"\x15\x03", b"\x16\x03")
@@ -104,7 +108,8 @@ class Request:
             credentials = ""
         body = self.body.encode("utf-8", "surrogateescape")
         length = f"Content-Length: {len(body)}\r\n" if self.method not in ("GET", "HEAD") else ""
-        head = f"{self.method} {self.target} HTTP/1.1\r\nHost: {host}\r\n{credentials}{self.headers}{length}\r\n"
+        agent = "" if "User-Agent:" in self.headers else AGENT
+        head = f"{self.method} {self.target} HTTP/1.1\r\nHost: {host}\r\n{agent}{credentials}{self.headers}{length}\r\n"
         return head.encode("ascii") + body
 
 
@@ -142,6 +147,10 @@ class Answer:
     @property
     def store_index(self) -> int:
         return int(self.headers.get(b"x-etcd-index", b"0"))
+
+    @property
+    def is_from_unready_member(self) -> bool:
+        return NOT_READY_HEADER.lower().encode() in self.headers
 
     @property
     def cluster_id(self) -> bytes:

@@ -1,7 +1,8 @@
 """Sends one request to the cluster, and tries other members after a failure.
 
-**Reads** go to one member after the other until one answers. **Writes** are repeated only if no byte was sent, because
-otherwise they could take effect twice. The client regularly gets the list of members from the cluster."""
+**Reads** go to one member after the other until one answers. **Writes** are repeated only if no byte was sent or the
+member was not ready, because otherwise they could take effect twice. The client regularly gets the list of members from
+the cluster."""
 
 from __future__ import annotations
 
@@ -88,7 +89,7 @@ class Session(BaseSession):
                 self.manager.answered(endpoint)
                 return answer
             error = from_body(answer.status, answer.json())
-            if request.writes:
+            if request.writes and not _was_not_run(answer, error):
                 raise _of_failed_write(error)
             search.failed(endpoint, str(error), worth_waiting=True)
 
@@ -142,6 +143,8 @@ class Session(BaseSession):
         urls = {member.get("id", ""): member["clientURLs"] or () for member in members["members"]}
         yield from self._discovery.learn(endpoint, None, urls, seconds)
         self._learns_at = now() + LEARN_EVERY_SECONDS
+        if answer.is_from_unready_member:  # it serves plain reads, but from stale data
+            endpoint.avoid(now())
 
     def belongs_to_cluster(self, endpoint: Endpoint, seconds: float) -> Flow[bool]:
         """Whether a learned URL leads to this cluster. Members may advertise URLs like http://localhost:2379, where
@@ -155,6 +158,11 @@ class Session(BaseSession):
         if not endpoint.trusted:
             self.endpoints.forget(endpoint)
         return endpoint.trusted
+
+
+def _was_not_run(answer: Answer, error: EtcdError) -> bool:
+    """Whether even a write may go to the next member. The v3 gateway says so in its message."""
+    return answer.is_from_unready_member or (answer.status == 503 and error.message.endswith("etcdserver: no leader"))
 
 
 def _of_failed_write(error: EtcdError) -> EtcdError:

@@ -170,6 +170,7 @@ class ClusterService:
         self.node = node
         self.files: Files = NoFiles() if files is None else files
         self.id = f"{node.membership.cluster_id:x}"
+        self.on_first_read: list[Callable[[], object]] = []  # called when `check_linearizable` first succeeds
         self._wall_seconds = wall_seconds
 
     @property
@@ -251,6 +252,8 @@ class ClusterService:
         """Returns when this member has applied everything that was committed before this call. Raises
         `ClusterError`."""
         await awaited(self.node.read_index)
+        while self.on_first_read:
+            self.on_first_read.pop()()
 
 
 async def awaited(start: Callable[[Callable[[Any], None]], object]) -> Any:

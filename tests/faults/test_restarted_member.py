@@ -62,7 +62,7 @@ def test_a_member_that_missed_auth_enable_and_has_no_majority_serves_no_read_but
         other.kill()
         behind.start()
         eventually(lambda: behind.ask("/version"), "open port")
-        with GrpcClient(behind.endpoint) as client, pytest.raises(GrpcError, match=r"(?i)deadline exceeded"):
+        with GrpcClient(behind.endpoint) as client, pytest.raises(GrpcError, match=r"(?i)deadline exceeded|GOAWAY"):
             client.call("Range", {"key": b"a", "serializable": True}, timeout=3)
         behind.kill()
         behind.command.append(PATIENT)

@@ -127,7 +127,7 @@ class FakeNode:
 
 def never_confirms(node: FakeNode) -> None:
     """For `at_start`: the member can't catch up."""
-    node.failure = RequestTimeout()
+    node.failure, node.request_timeout = RequestTimeout(), 0.0
 
 
 def policy_of(node: FakeNode) -> Policy:

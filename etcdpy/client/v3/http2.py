@@ -15,6 +15,7 @@ import ngh2
 
 from etcdpy import __version__
 from etcdpy.base.protocol.framing import PREFIX_BYTES, MessageReader, is_one_message, prefix
+from etcdpy.base.protocol.startup import NO_DELAY_SETTING, OWN_AGENT
 from etcdpy.base.protocol.status import INTERNAL, Headers, StatusError
 from etcdpy.client.endpoints import Endpoint
 from etcdpy.client.flow import Call, Messages, Reply, now
@@ -27,7 +28,7 @@ PING_SECONDS: Final = 3.0
 _COMMON_HEADERS: Final = (
     (b"content-type", b"application/grpc"),
     (b"te", b"trailers"),
-    (b"user-agent", f"etcdpy/{__version__}".encode()),
+    (b"user-agent", f"{OWN_AGENT}{__version__}".encode()),
 )
 
 STREAM_WINDOW: Final = 256 << 10
@@ -83,7 +84,9 @@ class Http2:
 
     def __init__(self, endpoint: Endpoint) -> None:
         self._engine = ngh2.Connection(ngh2.Role.CLIENT, _CONFIGURATION)
-        self._engine.initiate_connection({ngh2.Setting.ENABLE_PUSH: 0, ngh2.Setting.INITIAL_WINDOW_SIZE: STREAM_WINDOW})
+        self._engine.initiate_connection(
+            {ngh2.Setting.ENABLE_PUSH: 0, ngh2.Setting.INITIAL_WINDOW_SIZE: STREAM_WINDOW, NO_DELAY_SETTING: 1}
+        )
         self._engine.set_local_window_size(CONNECTION_WINDOW)
         self._pseudo_headers = (
             (b":method", b"POST"),

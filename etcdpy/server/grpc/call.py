@@ -10,9 +10,11 @@ from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from cluster.errors import without_frames
 from etcdpy.base.moved import logger_name
-from etcdpy.base.protocol.status import DEADLINE_EXCEEDED, INTERNAL, StatusError
+from etcdpy.base.protocol.status import DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE, StatusError
 from etcdpy.server.grpc.head import Head
+from etcdpy.server.grpc.http2 import REFUSED_STREAM
 from etcdpy.server.grpc.outbox import Outbox, Stream
+from etcdpy.server.grpc.readiness import DelayedPreface
 from etcdpy.server.process.memory import Reservation
 
 log = logging.getLogger(logger_name(__name__))
@@ -50,6 +52,40 @@ class Call(Stream):
         if error is not None and self.is_open:
             self.work.fail(error.code)
         super().finish(error)
+
+    @property
+    def preface(self) -> DelayedPreface | None:
+        """None if the server was ready when the client connected."""
+        return self._outbox.preface
+
+    def turn_away(self, status: StatusError | None) -> None:
+        """Ends a call that has had no effect, and makes the client leave this connection. Its other calls continue.
+        Without a `status`, the stream is refused, which grpc-go retries once."""
+        outbox = self._outbox
+        outbox.http2.go_away(is_final=False)  # first, so that the retry can't pick this connection
+        if outbox.preface is not None:
+            outbox.preface.turned_away()
+        if status is not None:
+            self.finish(status)
+        elif self.is_open:
+            self.abandon()
+            outbox.http2.reset(self.id, REFUSED_STREAM)
+        outbox.flush_soon()
+
+    def disown(self) -> None:
+        """Like `turn_away`, but if possible with a GOAWAY that excludes this call and all later ones. Only that makes
+        gRPC's C core retry."""
+        preface = self._outbox.preface
+        if self.is_open and (preface is None or not preface.disown(self.id)):
+            self.turn_away(None)
+
+    @property
+    def has_responded(self) -> bool:
+        return self._has_headers
+
+    def abandon(self) -> None:
+        """Ends the work of the call without sending anything."""
+        self._give_up(UNAVAILABLE)
 
     def pause(self) -> None:
         """Delivers no requests until `resume`. Then flow control makes the client wait."""

@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 from cluster.process.log_limit import HOUR_SECONDS, LogLimit
 from etcdpy.base.moved import logger_name
 from etcdpy.base.protocol.framing import TRAFFIC
+from etcdpy.base.protocol.startup import NO_DELAY_SETTING
 from etcdpy.base.protocol.status import DEADLINE_EXCEEDED, UNAVAILABLE, Headers, StatusError
 from etcdpy.server.grpc import http2
 from etcdpy.server.grpc.call import Call, Method, Route
@@ -20,6 +21,7 @@ from etcdpy.server.grpc.inbox import Inbox
 from etcdpy.server.grpc.outbox import Flusher, Outbox, Stream
 from etcdpy.server.grpc.pings import BANDWIDTH_PROBE, Keepalive, PingPolicy
 from etcdpy.server.grpc.plain_stream import PlainStream, Port
+from etcdpy.server.grpc.readiness import DelayedPreface, Readiness
 from etcdpy.server.http.direct import DirectPath
 from etcdpy.server.http.link import Link
 from etcdpy.server.process import memory
@@ -66,7 +68,8 @@ class Limits(NamedTuple):
 class Shared:
     """What all connections of a server have in common."""
 
-    def __init__(self, route: Route, limits: Limits, names_from_certificates: bool) -> None:
+    def __init__(self, route: Route, limits: Limits, names_from_certificates: bool, is_ready: bool = True) -> None:
+        self.readiness = Readiness(is_ready)
         self.route = route
         self.limits = limits
         self.names_from_certificates = names_from_certificates
@@ -107,6 +110,8 @@ class Connection:
         self._path = None if port.direct is None else DirectPath(port.direct, self._share)
         self._input = Turn(self._share, self._read_input)
         self._outbox = Outbox(self._share, self._http2, self.link, shared.flusher, self._flushed)
+        if port.has_grpc and not shared.readiness.is_ready:
+            self._outbox.preface = DelayedPreface(shared.readiness, self._outbox.flush_soon, self._disown_from)
         self._inbox = Inbox(self._outbox, limits.max_message_bytes)
         self._pings = PingPolicy(limits.min_ping_seconds)
         self._keepalive = Keepalive(limits.keepalive_interval, limits.keepalive_timeout, self._ping, self.abort)
@@ -121,7 +126,7 @@ class Connection:
         self._young: list[int] = []  # the streams that need the next `tick`
         self._read_ahead = 0
         self._call_bytes = 0
-        self._has_narrow_windows = False
+        self._has_narrow_windows = self._had_plain = self._has_disowned = False
         self._needs_flush = True
         self._has_ended = self._is_stopping = False
         self._on_their_way: Work | None = None  # stands for the calls that were sent before our GOAWAY arrived
@@ -163,7 +168,7 @@ class Connection:
         self._timer.cancel()
         self._input.close()
         self._share.disconnect()
-        self._outbox.flushed = None
+        self._outbox.flushed = self._outbox.preface = None
 
     # The work of one turn.
 
@@ -230,7 +235,7 @@ class Connection:
             kind: Any = type(event)
             if kind is http2.DataReceived:
                 self.body_received(event.stream_id, event.data, event.end_stream)
-            elif kind is http2.RequestReceived:
+            elif kind is http2.RequestReceived and not self._has_disowned:
                 self._http2.last_stream = stream = event.stream_id
                 self.request_received(stream, event.headers)
                 if event.end_stream:
@@ -254,11 +259,17 @@ class Connection:
             self._timer.cancel()
             self._needs_flush = True
             self._outbox.unblock_all()
+            if NO_DELAY_SETTING in event.settings:
+                self._outbox.release_preface()
+        elif kind is http2.SettingsAcknowledged and self._outbox.preface is not None:
+            self._outbox.preface.acknowledged()
         elif kind is http2.ConnectionClosed:
             self.connection_ended(event.error_code, event.debug_data.decode("ascii", "replace"))
 
     def request_received(self, stream: int, headers: Headers) -> None:
         self._share.count_request()
+        if self._outbox.preface is not None and not self._shared.readiness.is_ready:
+            self._outbox.preface.request_received()
         if not self._port.has_grpc or not (_USUAL_TYPE in headers or is_grpc(headers)):
             self._begin_plain(stream, headers)
             return
@@ -300,7 +311,7 @@ class Connection:
         plain = PlainStream(self._port, self._outbox, self._inbox, stream, headers)
         self._plain[stream] = plain
         self._young.append(stream)
-        self._limits_pings = False
+        self._limits_pings, self._had_plain = False, True
         plain.route(self._path if headers == given else None)
         self._call_bytes += plain.held_bytes
 
@@ -405,6 +416,7 @@ class Connection:
             return
         loop, self._on_their_way = asyncio.get_running_loop(), Work(self._share)
         self._http2.go_away(is_final=False)
+        self._outbox.release_preface()
         self._outbox.flush_soon()
         loop.call_soon(self._ping, _STOP_PING)  # the library would send a PING first
         loop.call_later(NOTICE_SECONDS, self._refuse_new_calls)
@@ -426,6 +438,21 @@ class Connection:
             self._http2.go_away(is_final=True)
             self._outbox.flush_soon()
             self._cancel_calls(only_endless=True)
+
+    def _disown_from(self, stream: int) -> bool:
+        """Declares this call and all later ones unprocessed, unless one may have had an effect. No gRPC call has one
+        before the server is ready."""
+        if self._shared.readiness.is_ready or self._had_plain:
+            return False
+        later = [one for one in self._calls.values() if one.id >= stream]
+        if any(one.has_responded for one in later):
+            return False
+        self._has_disowned = True
+        self._http2.disown_after(max(0, stream - 2))
+        for call in later:
+            call.abandon()
+        self._outbox.flush_soon()
+        return True
 
     def _cancel_calls(self, only_endless: bool) -> None:
         """With `only_endless`, renewals go on: their client may know no other member."""
@@ -449,6 +476,7 @@ class Connection:
         self._has_ended = True
         self._unread, self._on_their_way = b"", None
         self._keepalive.stop()
+        self._outbox.release_preface()
         self._share.memory.queued.update(self._share, 0)
         for stream in [*self._calls, *reversed(self._plain)]:
             self.stream_closed(stream, NO_ERROR)

@@ -51,6 +51,7 @@ TrailersReceived: Final[Any] = ngh2.TrailersReceived
 StreamClosed: Final[Any] = ngh2.StreamClosed
 WindowUpdated: Final[Any] = ngh2.WindowUpdated
 SettingsReceived: Final[Any] = ngh2.SettingsReceived
+SettingsAcknowledged: Final[Any] = ngh2.SettingsAcknowledged
 PingReceived: Final[Any] = ngh2.PingReceived
 PingAcknowledged: Final[Any] = ngh2.PingAcknowledged
 ConnectionClosed: Final[Any] = ngh2.ConnectionClosed
@@ -179,6 +180,11 @@ class Http2:
                 self._engine.send_goaway()
             else:
                 self._engine.send_shutdown_notice()
+
+    def disown_after(self, stream: int) -> None:
+        """A final GOAWAY, which tells the client that no later stream has had an effect. Sending it closes them."""
+        with suppress(ngh2.NGH2Error):
+            self._engine.send_goaway(last_stream_id=stream)
 
     def fail(self, error_code: int, reason: str) -> None:
         """Ends the connection at once. The GOAWAY frame is built here, because the library can't after an error."""

@@ -29,6 +29,7 @@ from etcdpy.base.protocol.status import (
     trailers_of,
 )
 from etcdpy.server.grpc.http2 import ENHANCE_YOUR_CALM, NO_ERROR, Http2
+from etcdpy.server.grpc.readiness import DelayedPreface
 from etcdpy.server.http.link import Link
 from etcdpy.server.http.two_threads import Write, write_all
 from etcdpy.server.process.memory import PROGRESS_BYTES
@@ -93,6 +94,7 @@ class Outbox(Job):
         self.http2 = http2
         self.link = link
         self.flushed: Callable[[], None] | None = flushed
+        self.preface: DelayedPreface | None = None
         self.is_writable = True
         self.has_responded = False
         self.queued_bytes = self.written_bytes = 0
@@ -103,6 +105,10 @@ class Outbox(Job):
         self._ready: dict[int, Stream] = {}  # they have something to do, and take turns
         self._blocked: dict[int, Stream] = {}  # they wait for their window
         self._unwanted: set[int] = set()  # they have their status, and the client may still send
+
+    def release_preface(self) -> None:
+        if self.preface is not None:
+            self.preface.release()
 
     def shorten_kernel_queue(self) -> None:
         """Otherwise a renewal's response may wait behind megabytes. Not for plain requests: their clients may pause
@@ -161,7 +167,7 @@ class Outbox(Job):
     def take(self) -> bytes:
         """The bytes to write now."""
         self._is_due = False
-        if not self._can_write:
+        if not self._can_write or (self.preface is not None and self.preface.is_held):
             return b""
         data = self.http2.take_output()
         if self._unwanted:

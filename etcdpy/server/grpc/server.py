@@ -21,8 +21,8 @@ PREFACE: Final = b"PRI * HTTP/2.0\r\n"
 class Server:
     """Must be created in the running event loop."""
 
-    def __init__(self, route: Route, limits: Limits, names_from_certificates: bool) -> None:
-        self.shared = Shared(route, limits, names_from_certificates)
+    def __init__(self, route: Route, limits: Limits, names_from_certificates: bool, is_ready: bool = True) -> None:
+        self.shared = Shared(route, limits, names_from_certificates, is_ready)
 
     def connections(self) -> list[Stoppable]:
         return list(self.shared.connections)

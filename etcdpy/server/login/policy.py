@@ -24,6 +24,9 @@ CONNECT_SECONDS: Final = 1.0
 """After its start, a member may need this long to connect to the others."""
 POLL_SECONDS: Final = 0.05
 
+CATCHING_UP: Final = "the member is still catching up after startup, so retry as for etcdserver: no leader"
+"""Released versions of our client know by the last words that the request had no effect."""
+
 
 class Api(Enum):
     """Each API has its own users, and its own switch for authentication."""
@@ -71,6 +74,8 @@ class Node(Protocol):
     def status(self) -> Any: ...
     @property
     def membership(self) -> Membership: ...
+    @property
+    def request_timeout(self) -> float: ...
     def member_versions(self) -> Mapping[int, str | None]: ...
     def read_index(self, done: Callable[[Any], None]) -> object: ...
 
@@ -97,6 +102,7 @@ class Policy:
         self._loop = asyncio.get_running_loop()
         self._started_at = self._loop.time()
         self.has_caught_up = False
+        self.on_caught_up: list[Callable[[], object]] = []
 
     def guards(self, scope: Scope) -> tuple[Api, ...]:
         if self._v2.auth.enabled:
@@ -139,6 +145,27 @@ class Policy:
                 await self.catch_up(SERIALIZABLE)
                 return
             await asyncio.sleep(POLL_SECONDS)
+
+    def set_caught_up(self) -> None:
+        """Call it after a successful ReadIndex."""
+        self.has_caught_up = True
+        while self.on_caught_up:
+            self.on_caught_up.pop()()
+
+    def grace_seconds(self) -> float:
+        """The rest of the time that a normal startup may need. Until then, a request may wait for the member."""
+        return max(0.0, self._started_at + self._node.request_timeout - self._loop.time())
+
+    def serves_at_once(self, freshness: Freshness) -> bool:
+        """Whether `catch_up` would neither wait nor fail."""
+        progress = self._progress
+        return progress >= freshness.wanted or (
+            progress >= freshness.needed and self._gives_up(freshness.patience, 0.0)
+        )
+
+    def unready_reason(self) -> str:
+        """The error message for a request that is refused because the member has not caught up."""
+        return CATCHING_UP if self._node.status.lead else GaveUp.text
 
     @property
     def _progress(self) -> Progress:
@@ -185,7 +212,8 @@ class _Answer:
 
     def arrive(self, failure: Exception | None) -> None:
         self.has_arrived = True
-        self._policy.has_caught_up = self._policy.has_caught_up or failure is None
+        if failure is None and not self._policy.has_caught_up:
+            self._policy.set_caught_up()
         wake(self._client, partial(self._resume, failure))
 
     def _resume(self, failure: Exception | None) -> None:

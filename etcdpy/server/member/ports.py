@@ -98,6 +98,7 @@ def open_ports(
         Users(machine.v2.auth, lambda credentials: v2.access_control.administrator(credentials)),
         Users(machine.v3.auth, lambda credentials: v3.administrator(credentials)),
     )
+    cluster.on_first_read.append(policy.set_caught_up)  # a member that reports itself healthy must serve
     v2: V2Api = V2Api(config, cluster, machine.v2, peers.stats, quota, audit, policy)
     users = v2.access_control
 

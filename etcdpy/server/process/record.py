@@ -12,7 +12,7 @@ EXACT_SECONDS: Final = 0.0005
 
 DELAYS: Final = dict.fromkeys(("cpu", "memory"), 0)
 REFUSALS: Final = dict.fromkeys(
-    ("memory", "size", "stalled", "silent", "files", "protocol", "watches", "host", "origin", "audit"), 0
+    ("memory", "size", "stalled", "silent", "files", "protocol", "watches", "host", "origin", "audit", "startup"), 0
 )
 """How often this process has made a client wait, and has refused or ended a call or connection, by reason."""
 

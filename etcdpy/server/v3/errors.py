@@ -97,3 +97,7 @@ class RequestError(Exception):
 
     def __str__(self) -> str:
         return self.kind.message
+
+
+class NotReady(RequestError):
+    """The member has not caught up since its startup. The call had no effect, so any member may get it again."""

@@ -7,7 +7,7 @@ import inspect
 
 import pytest
 
-from etcdpy.client.http import FORM, Answer, ConnectionFailed, Request
+from etcdpy.client.http import AGENT, FORM, Answer, ConnectionFailed, Request
 from tests.etcdpy.client.listener import BEGUN, chunk
 
 LOGIN = "Authorization: Basic eA==\r\n"
@@ -20,12 +20,14 @@ def fed(data: bytes) -> Answer:
 
 
 def test_a_write_has_the_length_of_its_body_in_bytes() -> None:
-    head = f"PUT /a HTTP/1.1\r\nHost: h:1\r\n{LOGIN}{FORM}Content-Length: 3\r\n\r\n"
+    head = f"PUT /a HTTP/1.1\r\nHost: h:1\r\n{AGENT}{LOGIN}{FORM}Content-Length: 3\r\n\r\n"
     assert Request("PUT", "/a", "ü\udcff", FORM).encode("h:1", LOGIN) == head.encode() + b"\xc3\xbc\xff"
 
 
 def test_an_anonymous_read_has_no_password_and_no_length() -> None:
-    assert Request("GET", "/a", anonymous=True).encode("h", LOGIN) == b"GET /a HTTP/1.1\r\nHost: h\r\n\r\n"
+    assert (
+        Request("GET", "/a", anonymous=True).encode("h", LOGIN) == f"GET /a HTTP/1.1\r\nHost: h\r\n{AGENT}\r\n".encode()
+    )
 
 
 @pytest.mark.parametrize("method", ["PUT", "POST", "DELETE"])
@@ -94,3 +96,7 @@ def test_a_complete_answer_is_freed_without_the_garbage_collector() -> None:
     answer.feed(b"HTTP/1.1 201 Created\r\nContent-Length: 1\r\n\r\na")
     assert (answer.status, answer.text()) == (201, "a")
     assert not [one for one in gc.get_referrers(answer) if inspect.ismethod(one)]
+
+
+def test_a_request_with_its_own_user_agent_gets_no_second_one() -> None:
+    assert Request("GET", "/", headers="User-Agent: check\r\n").encode("h", "").count(b"User-Agent") == 1

@@ -15,13 +15,16 @@ from typing import Any, Final
 from cluster.members.cluster_version import Version
 from etcdpy.base.golang.form import MAX_FORM_BYTES
 from etcdpy.base.moved import logger_name
+from etcdpy.base.protocol.startup import NOT_READY_HEADER, OWN_AGENT
 from etcdpy.server.http.direct import Answer
 from etcdpy.server.http.request import BodyTooLarge, Request
 from etcdpy.server.http.responses import Response, too_many_logins
 from etcdpy.server.http.stream import LargeResponse, Stream
 from etcdpy.server.login.credentials import Credentials
+from etcdpy.server.login.policy import Policy
 from etcdpy.server.login.verifier import UNKNOWN, Unknown
 from etcdpy.server.process.audit_log import BLOCKED, REFUSED, AuditLog
+from etcdpy.server.process.startup_refusals import report_startup_refusal
 from etcdpy.server.process.work import PATIENCE_SECONDS, Work, resolve
 from etcdpy.server.v2.api.counters import NO_RESULT, SLOW_SECONDS, RequestCounters, RequestTally
 from etcdpy.server.v2.api.parse import KEYS_PREFIX, KeysRequest, has_form_body, parse_keys
@@ -56,6 +59,7 @@ class Keys:
         self,
         service: Service,
         access_control: AccessControl,
+        policy: Policy,
         counters: RequestCounters,
         max_request_bytes: int,
         quirks: bool = False,
@@ -65,6 +69,7 @@ class Keys:
         self._reads = Reads(service)
         self._access_control = access_control
         self._auth = access_control.state
+        self._policy = policy
         self._counters = counters
         self._max_request_bytes = max_request_bytes
         self._quirks = quirks
@@ -131,6 +136,13 @@ class Keys:
     def perform(self, method: str, request: KeysRequest, reply: Reply, credentials: Credentials, work: Work) -> None:
         """Answers a parsed request, if it is allowed."""
         work.name(_NAMES[method])
+        if not self._policy.has_caught_up and not self._serves_early(request, work):
+            work.tally = work.tally or RequestTally(self._counters, method)
+            reason = self._policy.unready_reason()
+            report_startup_refusal(work.share, reason, self._policy.grace_seconds())
+            refusal = self.refusal(EtcdError(RAFT_INTERNAL, reason))
+            reply(Response(refusal.status, f"{refusal.headers}{NOT_READY_HEADER}: true\r\n", refusal.body))
+            return
         if self._audit and method not in _READS:
             if self._audit.refuses_change():
                 work.tally = work.tally or RequestTally(self._counters, method)
@@ -147,6 +159,18 @@ class Keys:
             )
         else:
             self._perform_as(method, request, reply, credentials, work, user)
+
+    def _serves_early(self, request: KeysRequest, work: Work) -> bool:
+        """Whether a member that has not caught up accepts the request. Only our own client is known to retry."""
+        operation = request.operation
+        if type(operation) is Get:
+            if not operation.quorum:
+                return True
+        elif type(operation) is not Watch and self._service.node.disk.lacks_space:
+            return True  # the client gets the more useful error
+        if work.share.agent.startswith(OWN_AGENT):
+            return False
+        return type(operation) is Watch or self._policy.grace_seconds() > 0
 
     def _perform_as(
         self,

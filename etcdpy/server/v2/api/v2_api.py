@@ -57,9 +57,9 @@ class V2Api:
         self._passwords = Passwords(config.bcrypt_cost)
         self.access_control = make_access_control(machine.auth, self._passwords, loop.time, config.auth_guest != "none")
         self.gate = Gate(policy, self.access_control)
-        self.keys = Keys(service, self.access_control, self.requests, limit, quirks, audit)
+        self.keys = Keys(service, self.access_control, policy, self.requests, limit, quirks, audit)
         self.metrics = V2Metrics(machine.store, self.requests, cluster.node.now_ns, quota)
-        members = Members(cluster, self.gate, limit)
+        members = Members(cluster, self.gate, policy, limit)
         stats = Stats(cluster, machine.store, config.name, peers, loop.time, time.time_ns)
         # Auth checks methods and permissions itself, in etcd's order.
         auth = Auth(service, self.access_control, self.gate, limit, quirks)

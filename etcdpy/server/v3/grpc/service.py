@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import re
+import time
 from collections.abc import Iterator
 from itertools import chain
 from typing import Any, Final
 
 from etcdpy.base.protocol.framing import prefix
 from etcdpy.base.protocol.kinds import Fields, Message
-from etcdpy.base.protocol.methods import DELETE_RANGE, METHODS, PUT, RANGE, TXN, Method
-from etcdpy.base.protocol.status import UNIMPLEMENTED, StatusError
+from etcdpy.base.protocol.methods import DELETE_RANGE, LEASE_KEEP_ALIVE, METHODS, PUT, RANGE, TXN, Method
+from etcdpy.base.protocol.startup import OWN_AGENT
+from etcdpy.base.protocol.status import UNAVAILABLE, UNIMPLEMENTED, StatusError
 from etcdpy.server.config.config import Config
 from etcdpy.server.grpc import health
 from etcdpy.server.grpc.call import Call, ManyRequests, OneRequest, status_of
@@ -30,6 +32,7 @@ from etcdpy.server.v3.errors import (
     REQUEST_TOO_LARGE,
     TOO_MANY_REQUESTS,
     ErrorKind,
+    NotReady,
     RequestError,
 )
 from etcdpy.server.v3.grpc import codec
@@ -56,6 +59,8 @@ _SERVICES: Final = frozenset(path.rpartition("/")[0] for path in (*_METHODS, *he
 _KV_OPS: Final = {RANGE.path: Op.RANGE, PUT.path: Op.PUT, DELETE_RANGE.path: Op.DELETE_RANGE, TXN.path: Op.TXN}
 _FROM_3_6: Final = re.compile(r"3\.([6-9]|\d\d)|[4-9]\.")
 _INVALID_API_VERSION: Final = ErrorKind(INVALID_ARGUMENT, "etcdserver: invalid client api version")
+_NEVER_SENT: Final = ErrorKind(UNAVAILABLE, "there is no connection available")
+"""After exactly this status, etcd's Go client retries even a write (`isSafeRetryMutableRPC`), up to 100 times."""
 
 
 def grpc_server(config: Config, dispatch: Dispatch) -> Server:
@@ -68,7 +73,9 @@ def grpc_server(config: Config, dispatch: Dispatch) -> Server:
         keepalive_timeout=config.grpc_keepalive_timeout,
     )
     service = GrpcService(dispatch, config.max_request_bytes, config.max_txn_ops)
-    return Server(service.route, limits, config.client_cert_auth)
+    server = Server(service.route, limits, config.client_cert_auth, dispatch.policy.has_caught_up)
+    dispatch.policy.on_caught_up.append(server.shared.readiness.set_ready)
+    return server
 
 
 class GrpcService:
@@ -149,19 +156,19 @@ class _Endpoint:
         except RequestError as error:
             raise self._refusal(error) from None
         self._client.calls += 1
-        caller = self._caller.with_work(call.work)
+        caller = self._caller.with_work(call.work) if self.dispatch.policy.has_caught_up else self._caller_of(call)
         self.dispatch.kv(self.method, command, reader.all_serializable, caller, _Reply(self, call))
 
     def serve(self, call: Call, data: bytes) -> None:
         self._client.calls += 1
         if self.method.waits:
             self._make_lasting(call, data)
-        self.dispatch.unary(self.method, self.decode(data), self._caller.with_work(call.work), _Reply(self, call))
+        self.dispatch.unary(self.method, self.decode(data), self._caller_of(call), _Reply(self, call))
 
     def open(self, call: Call) -> _Stream:
         self._client.calls += 1
         stream = _Stream(self, call)
-        stream.session = self.dispatch.open(self.method, self._caller.with_work(call.work), stream)
+        stream.session = self.dispatch.open(self.method, self._caller_of(call), stream)
         return stream
 
     def serve_stream(self, call: Call, data: bytes) -> None:
@@ -170,6 +177,34 @@ class _Endpoint:
         stream = self.open(call)
         stream.receive(data)
         stream.end_of_requests()
+
+    def _caller_of(self, call: Call) -> rpc.Call:
+        caller = self._caller.with_work(call.work)
+        if not self.dispatch.policy.has_caught_up and not call.work.share.agent.startswith(OWN_AGENT):
+            preface = call.preface
+            caller.may_go_elsewhere = preface is not None and not preface.was_awaited
+            if caller.may_go_elsewhere or self._keeps_retrying():
+                caller.patience = 0.0
+            elif call.deadline:  # the retry gets the other half
+                caller.patience = (call.deadline - time.monotonic()) / 2
+        return caller
+
+    def _keeps_retrying(self) -> bool:
+        """Every client retries a renewal. etcd's Go client, which sends its API version, retries all calls except those
+        with one request and many responses."""
+        method = self.method
+        if method is LEASE_KEEP_ALIVE:
+            return True
+        return bool(self._api_version) and (method.streams_requests or not method.streams_responses)
+
+    def fail(self, call: Call, error: RequestError) -> None:
+        """Ends a call with an error. A member that is not ready chooses the form that this client retries."""
+        if not isinstance(error, NotReady) or call.work.share.agent.startswith(OWN_AGENT):
+            call.finish(self.status_of(error))
+        elif self._api_version:
+            call.turn_away(None if self.method.streams_responses else _to_status(_NEVER_SENT))
+        else:
+            call.disown()
 
     def _make_lasting(self, call: Call, data: bytes) -> None:
         """Raises StatusError."""
@@ -222,7 +257,7 @@ class _Reply:
         if not call.is_open:
             return
         if isinstance(response, RequestError):
-            call.finish(endpoint.status_of(response))
+            endpoint.fail(call, response)
             return
         try:
             if isinstance(response, dict):
@@ -295,7 +330,10 @@ class _Stream:
     def finish(self, error: RequestError | None) -> None:
         if error is None and not self._endpoint.method.streams_requests:
             self._call.work.is_endless = False  # a stop waits for a complete result
-        self._call.finish(None if error is None else self._endpoint.status_of(error))
+        if error is None:
+            self._call.finish()
+        else:
+            self._endpoint.fail(self._call, error)
         self._close()
 
     def pause_requests(self) -> None:

@@ -1,6 +1,6 @@
 """Decides whether a call may begin (etcd 3.5, v3rpc/interceptor.go).
 
-The order is: the first leader, the cluster's version, the rule for learners, `hasleader`, the method's `freshness`, and
+The order is: startup, the cluster's version, the rule for learners, `hasleader`, the method's `freshness`, and
 the user. So a member that is behind doesn't decide by users and roles that have changed since.
 """
 
@@ -8,19 +8,18 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from etcdpy.base.protocol.freshness import LINEARIZABLE, OPTIONAL, SERIALIZABLE, Progress
-from etcdpy.base.protocol.methods import LEASE_KEEP_ALIVE, Method, Who
+from etcdpy.base.protocol.freshness import LINEARIZABLE, OPTIONAL, SERIALIZABLE
+from etcdpy.base.protocol.methods import DEFRAGMENT, LEASE_KEEP_ALIVE, SNAPSHOT, STATUS, Method, Who
+from etcdpy.base.protocol.startup import OWN_AGENT
 from etcdpy.server.v3.errors import LEARNER_REFUSES, NO_LEADER, UNAVAILABLE, ErrorKind, RequestError
 from etcdpy.server.v3.rpc.access import Access
 from etcdpy.server.v3.rpc.call import Call
-from etcdpy.server.v3.rpc.first_leader import FirstLeader, Wait
+from etcdpy.server.v3.rpc.startup_queue import StartupQueue, Wait
 from etcdpy.server.v3.service import Service
 
 STOPPED: Final = ErrorKind(UNAVAILABLE, "etcdserver: server stopped")
 
-OWN_CLIENT: Final = "etcdpy/"
-"""The user agent of our own client. After "no leader", it sends even a write to the next member. If the write waited
-here instead, the client could only report an unknown outcome."""
+_ABOUT_THIS_MEMBER: Final = (STATUS, SNAPSHOT, DEFRAGMENT)
 
 
 class Admission:
@@ -30,37 +29,43 @@ class Admission:
         self._service = service
         self._access = access
         self.is_stopped = False
-        self.first_leader = FirstLeader(service.cluster.node)
+        self._queue = StartupQueue(access.policy)
 
     def stop(self) -> None:
         self.is_stopped = True
-        self.first_leader.release_all(STOPPED)
+        self._queue.release_all(STOPPED)
 
     def has_leader(self) -> bool:
         return self._service.cluster.node.status.lead != 0
 
     def has_lost_leader(self) -> bool:
-        return self.first_leader.has_come() and not self.has_leader()
+        return self._access.policy.has_caught_up and not self.has_leader()
 
-    def wait_for_first_leader(self, method: Method, call: Call, request: Any) -> Wait | None:
-        """Begins the wait of a call that would fail only because the member has had no leader yet. Otherwise None."""
-        if self.first_leader.has_come() or call.work.share.agent.startswith(OWN_CLIENT):
+    def wait_for_startup(self, method: Method, call: Call, request: Any) -> Wait | None:
+        """Begins the wait of a call that the member can't serve before it has caught up. Otherwise returns None."""
+        policy = self._access.policy
+        if policy.has_caught_up or self._serves_early(method, call, request):
             return None
-        if self._service.is_learner and not method.on_learners:
-            return None
-        if method.changes and self._service.cluster.node.disk.lacks_space:
-            return None
-        if not call.requires_leader and not self._needs_quorum(method, request):
-            return None
-        wait = self.first_leader.begin_wait(call.work, request)
+        seconds = 0.0 if call.work.share.agent.startswith(OWN_AGENT) else policy.grace_seconds()
+        if call.patience is not None:
+            seconds = min(seconds, call.patience)
+        wait = self._queue.begin_wait(call.work, request, seconds)
         if self.is_stopped:
-            self.first_leader.release(wait, STOPPED)
+            self._queue.release(wait, STOPPED)
         return wait
 
-    def _needs_quorum(self, method: Method, request: Any) -> bool:
-        if method.freshness.needed > Progress.STORED or method is LEASE_KEEP_ALIVE:
+    def _serves_early(self, method: Method, call: Call, request: Any) -> bool:
+        if call.may_go_elsewhere and method not in _ABOUT_THIS_MEMBER:
+            return False  # even a login: this member's users may be stale
+        if method.changes and self._service.cluster.node.disk.lacks_space:
+            return True  # the client gets the more useful error
+        if call.requires_leader or method is LEASE_KEEP_ALIVE:
+            return False
+        if method.needs_version and not self._service.is_capable:
+            return False
+        if method in _ABOUT_THIS_MEMBER:
             return True
-        return bool(request.get("linearizable")) or (method.needs_version and not self._service.is_capable)
+        return self._access.policy.serves_at_once(method.freshness) and not request.get("linearizable")
 
     def refusal(self, call: Call, on_learners: bool) -> RequestError | None:
         """The steps that need no waiting. Requests for keys take the others in `kv.py`."""

@@ -35,9 +35,23 @@ class Call:
 
     `common_name` is that of a verified client certificate. As in etcd, it names no v3 user in the gateway.
     `requires_leader` is the metadata `hasleader`. Only `Access` sets `v2_login` and `login`, in a `copy`.
+
+    Two fields matter only until the member has caught up, and the transport sets them before it dispatches the call:
+    `patience` limits the seconds that the call waits, and `may_go_elsewhere` suggests that it has other endpoints.
     """
 
-    __slots__ = ("address", "common_name", "is_gateway", "login", "requires_leader", "token", "v2_login", "work")
+    __slots__ = (
+        "address",
+        "common_name",
+        "is_gateway",
+        "login",
+        "may_go_elsewhere",
+        "patience",
+        "requires_leader",
+        "token",
+        "v2_login",
+        "work",
+    )
 
     def __init__(
         self,
@@ -55,6 +69,8 @@ class Call:
         self.is_gateway = is_gateway
         self.work: Work = Work(Share()) if work is None else work
         self.v2_login: tuple[str, str] | None = None
+        self.patience: float | None = None
+        self.may_go_elsewhere = False
         self.login: LastingLogin | None = None
 
     def copy(self) -> Call:

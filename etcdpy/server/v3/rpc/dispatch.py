@@ -23,9 +23,9 @@ from etcdpy.server.v3.rpc.admission import STOPPED, Admission
 from etcdpy.server.v3.rpc.audit import AUDIT_BLOCKED, Audit
 from etcdpy.server.v3.rpc.call import Call, Session, Sink
 from etcdpy.server.v3.rpc.counters import Counters, UnaryTally
-from etcdpy.server.v3.rpc.first_leader import Wait
 from etcdpy.server.v3.rpc.kv import Done, KeyRequest, Keys, is_read
 from etcdpy.server.v3.rpc.kv_requests import KEY_METHODS, command_of
+from etcdpy.server.v3.rpc.startup_queue import Wait
 from etcdpy.server.v3.rpc.streams import INTERNAL_ERROR, Opener, Streams
 from etcdpy.server.v3.service import Service
 
@@ -55,7 +55,7 @@ class Dispatch:
         self.node = service.cluster.node
         self._access = access
         self._admission = Admission(service, access)
-        self._has_had_leader = False
+        self.policy = access.policy
         self._keys = keys
         self._handlers = handlers
         self._openers = openers
@@ -71,7 +71,7 @@ class Dispatch:
     def kv(self, method: Method, command: Operation, serializable: bool, call: Call, done: Done) -> None:
         """Executes a request for keys. Calls `done` once, now or later, with the store's result or a RequestError."""
         request = _KeyCall(self._keys, command, serializable, call, done, self.counters, method)
-        wait = None if self._has_had_leader else self._wait_for_first_leader(method, call, command)
+        wait = None if self.policy.has_caught_up else self._admission.wait_for_startup(method, call, command)
         if wait is not None or not self._service.is_capable or (self._audit is not None and not request.reads):
             self._start(self._kv_in_task(method, command, serializable, call, request.end, wait), call)
             return
@@ -97,7 +97,7 @@ class Dispatch:
         unary = _UnaryCall(method, request, call, done, self.counters, self._admission)
         if method.waits:
             call.work.make_endless()
-        wait = None if self._has_had_leader else self._wait_for_first_leader(method, call, request)
+        wait = None if self.policy.has_caught_up else self._admission.wait_for_startup(method, call, request)
         task = unary.task = self._start(self._unary_in_task(method, request, call, unary, wait), call)
         if method.waits:
             self._waiting[task] = unary
@@ -115,7 +115,7 @@ class Dispatch:
             stream.begin(admitted, self._openers[method])
         else:
             call.work.share.charge(TASK_SECONDS)
-            wait = self._wait_for_first_leader(method, call, {})
+            wait = self._admission.wait_for_startup(method, call, {})
             stream.begin_later(partial(self._admission.admit, method, call), self._openers[method], wait)
         return stream
 
@@ -145,11 +145,6 @@ class Dispatch:
         return list(self._tasks.values())
 
     # Calls with a task
-
-    def _wait_for_first_leader(self, method: Method, call: Call, request: Any) -> Wait | None:
-        """Also sets `_has_had_leader`, with which the frequent requests save this function call."""
-        self._has_had_leader = self._admission.first_leader.has_come()
-        return self._admission.wait_for_first_leader(method, call, request)
 
     def _start(self, coroutine: Any, call: Call) -> asyncio.Task[Any]:
         call.work.share.charge(TASK_SECONDS)

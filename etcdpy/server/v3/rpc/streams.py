@@ -17,7 +17,7 @@ from etcdpy.server.process.work import Work
 from etcdpy.server.v3.errors import NO_LEADER, ErrorKind, RequestError
 from etcdpy.server.v3.rpc.call import Call, Session, Sink
 from etcdpy.server.v3.rpc.counters import CANCELED, CODES, OK, MethodCounters
-from etcdpy.server.v3.rpc.first_leader import Wait
+from etcdpy.server.v3.rpc.startup_queue import Wait
 
 log = logging.getLogger(logger_name(__name__))
 

@@ -66,10 +66,10 @@ def test_after_a_start_a_member_serves_no_v3_read_or_watch_before_it_has_caught_
 
     async def scenario(api):
         for path, message in reads:
-            assert b"timed out" in (await ask(api, path, message)).body, path
+            assert b"still catching up" in (await ask(api, path, message)).body, path
         await result(api, "maintenance/status", {})
 
-    run(scenario, ALL[::2], at_start=never_confirms)
+    run(scenario, ALL[:2], at_start=never_confirms)
 
 
 def test_a_member_that_has_had_a_majority_needs_no_earlier_call_to_serve_reads_without_one():

@@ -131,6 +131,7 @@ def test_the_fast_lane_answers_the_usual_requests_of_both_apis_itself(request_: 
         transport = Mock(asyncio.Transport, get_extra_info={}.get, is_closing=lambda: False, get_write_buffer_size=int)
         protocol = cast(asyncio.Protocol, port.protocol())
         protocol.connection_made(transport)
+        await asyncio.sleep(0)  # the member catches up
         protocol.data_received(request_)
         assert transport.write.call_args.args[0].startswith(b"HTTP/1.1 20")
         assert [type(call.args[0]).__name__ for call in transport.set_protocol.call_args_list] == ["Connection"]

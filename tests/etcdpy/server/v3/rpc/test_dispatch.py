@@ -277,6 +277,7 @@ def test_a_stream_needs_a_task_for_its_admission_only_if_the_member_is_behind_or
             session = dispatch.open(methods.WATCH, call, sink)
             session.receive({"create_request": {"key": b"r"}})
             at_once = bool(sent)
+            dispatch.policy.set_caught_up()
             await until(lambda: sent)
             session.close()
             return at_once
