@@ -204,3 +204,17 @@ def test_a_round_robin_client_of_another_grpc_library_loses_no_write():
 
             eventually(was_refused_often, "five refusals")
         assert call(cluster.leader, "kv/range", {"key": "k"})["kvs"][0]["version"] == str(len(responses))
+
+
+@pytest.mark.long
+def test_a_login_that_a_stale_member_cannot_verify_gets_the_status_that_go_retries():
+    with secured_cluster("auth") as cluster:
+        member = restart_cut_off(cluster)
+
+        def log_in(name):
+            with Grpc(member.port) as link:
+                link.begin(methods.AUTHENTICATE, {"name": name, "password": PASSWORD}, {"client-api-version": "3.7"})
+                return link.last() or link.head[b"grpc-message"]
+
+        eventually(lambda: log_in("root") is True, "login of a known user")
+        assert log_in("new") == b"there is no connection available"

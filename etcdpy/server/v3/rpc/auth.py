@@ -46,6 +46,7 @@ from etcdpy.server.v3.errors import (
     UNKNOWN,
     USER_NOT_FOUND,
     ErrorKind,
+    NotReady,
     RequestError,
 )
 from etcdpy.server.v3.rpc.access import Access
@@ -109,7 +110,9 @@ class Auth:
 
     async def _refusal(self, wrong_password: ErrorKind, call: Call) -> RequestError:
         """A member without a majority may not know the newest password, so the client should ask another one."""
-        return RequestError(wrong_password if await self._access.catch_up(RECOVERY, call) else NO_LEADER)
+        if await self._access.catch_up(RECOVERY, call):
+            return RequestError(wrong_password)
+        return RequestError(NO_LEADER) if self._access.policy.has_caught_up else NotReady(NO_LEADER)
 
     async def enable(self, request: Fields, call: Call) -> Fields:
         return await self._change(AuthEnable(new_secret()), call)
