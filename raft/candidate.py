@@ -14,8 +14,16 @@ from raft.raft import Raft
 TRANSFER: Final = b"CampaignTransfer"
 """The context of vote requests after a leadership transfer. Members answer them even if they hear from a leader."""
 
+MAX_EXTRA_TIMEOUTS: Final = 3
+"""A candidate with a slow disk waits for votes up to this many election timeouts longer."""
+
 
 def tick(raft: Raft) -> None:
+    """The timeout runs backwards while the candidate's own vote is being saved, because the voters will probably need
+    as long for theirs."""
+    if raft.is_saving and raft.is_vote_unsaved:
+        raft.election_elapsed = max(raft.election_elapsed - 1, -MAX_EXTRA_TIMEOUTS * raft.config.election_ticks)
+        return
     raft.election_elapsed += 1
     if raft.election_elapsed >= raft.election_timeout:
         campaign(raft)

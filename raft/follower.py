@@ -9,7 +9,7 @@ from typing import Final
 
 from raft import candidate
 from raft.errors import InvalidMessage
-from raft.messages import COMMIT_ONLY, NONE, Message, MessageType, ReadState, Snapshot
+from raft.messages import COMMIT_ONLY, NONE, RECEIPT, Message, MessageType, ReadState, Snapshot
 from raft.raft import Raft
 
 APP_RESP: Final = MessageType.APP_RESP
@@ -17,6 +17,8 @@ HEARTBEAT_RESP: Final = MessageType.HEARTBEAT_RESP
 
 
 def tick(raft: Raft) -> None:
+    if raft.is_saving and raft.lead == NONE and raft.is_vote_unsaved:
+        return  # the candidate can't win before this vote is sent
     raft.election_elapsed += 1
     raft.drop_contexts(raft.forwarded_reads.tick(max(raft.config.read_ticks, raft.config.election_ticks)))
     if raft.election_elapsed < raft.election_timeout:
@@ -43,6 +45,29 @@ def handle_append(raft: Raft, message: Message) -> None:
     log.commit_to(min(message.commit, last_new))
     if message.entries or message.context != COMMIT_ONLY:
         _acknowledge(raft, message.sender, last_new)
+    if raft.async_saves:
+        _count_received(raft, message, last_new)
+
+
+def _count_received(raft: Raft, message: Message, last_new: int) -> None:
+    receipts = raft.receipts
+    receipts.index = max(receipts.index, last_new)
+    if not message.entries:
+        return
+    size = 0
+    for entry in message.entries:
+        size += len(entry.data)
+    if receipts.add(size, raft.config.max_inflight_messages) and raft.may_run_ahead:
+        raft.send(Message(HEARTBEAT_RESP, message.sender, raft.id, raft.term, 0, _receipt(raft), context=RECEIPT))
+
+
+def _receipt(raft: Raft) -> int:
+    """The `index` for a HEARTBEAT_RESP. A follower that can't run ahead reports no entries, so the leader's window
+    bounds its backlog."""
+    if not raft.may_run_ahead:
+        return 1
+    raft.receipts.reported()
+    return raft.receipts.index + 1
 
 
 def _acknowledge(raft: Raft, leader: int, index: int) -> None:
@@ -75,7 +100,8 @@ def handle_heartbeat(raft: Raft, message: Message) -> None:
     raft.received_commit = max(raft.received_commit, message.commit)
     # The answer has the saved commit index, because a removed leader may stop once a majority has its removal on disk.
     commit = raft.saved.commit
-    answer = Message(HEARTBEAT_RESP, message.sender, raft.id, raft.term, commit=commit, context=message.context)
+    index = _receipt(raft) if raft.async_saves else 0
+    answer = Message(HEARTBEAT_RESP, message.sender, raft.id, raft.term, 0, index, (), commit, context=message.context)
     if raft.saved.term == raft.term:
         raft.send(answer)
     else:
@@ -113,10 +139,10 @@ def forward_proposal(raft: Raft, message: Message) -> None:
 
 
 def forward_reads(raft: Raft) -> None:
-    """Sends all waiting reads to the leader in one request."""
+    """Sends all waiting reads to the leader in one request. Its term confirms the leader (`leader.py`)."""
     if raft.forwarded_reads.waiting:
         context = raft.forwarded_reads.begin()
-        raft.send(Message(MessageType.READ_INDEX, raft.lead, raft.id, context=context))
+        raft.send(Message(MessageType.READ_INDEX, raft.lead, raft.id, raft.term, context=context))
 
 
 def handle_read_index_resp(raft: Raft, message: Message) -> None:

@@ -14,8 +14,9 @@ from typing import Final
 
 from raft import confchange
 from raft.errors import Compacted, ConfChangeRefused, InvalidMessage, ProposalDropped
-from raft.messages import COMMIT_ONLY, NONE, Entry, EntryType, Message, MessageType, Role
+from raft.messages import COMMIT_ONLY, NONE, RECEIPT, Entry, EntryType, Message, MessageType, Role
 from raft.progress import Progress, ProgressState
+from raft.quorum import majority
 from raft.raft import Raft
 from raft.read_only import ReadRequest, unpack_number
 
@@ -157,6 +158,11 @@ def handle_heartbeat_resp(raft: Raft, message: Message) -> None:
     _record_activity(raft, progress, message)
     if raft.role != LEADER:
         return
+    if message.index > progress.match + 1:
+        progress.inflights.free_to(message.index - 1)  # received, but not durable, so `match` stays
+        raft.appends_due = True
+    if message.context == RECEIPT:
+        return
     progress.probe_sent = False
     may_lack_entries = progress.match < raft.log.last_index and not (message.context and progress.is_checked)
     if may_lack_entries or progress.state == PROBE:
@@ -190,7 +196,24 @@ def report_snapshot(raft: Raft, member: int, *, ok: bool) -> None:
 
 
 def handle_read_index(raft: Raft, message: Message) -> None:
-    ask_read(raft, ReadRequest(message.sender, message.context))
+    request = ReadRequest(message.sender, message.context)
+    if _is_confirmed_by_sender(raft, message):
+        raft.answer_read(request, raft.log.commit)
+    else:
+        ask_read(raft, request)
+
+
+def _is_confirmed_by_sender(raft: Raft, message: Message) -> bool:
+    """Whether the leader and the asking follower are a quorum, so that no heartbeats are needed. The request proves
+    that the follower was still in this term after its reads began. DESIGN.md has the full argument."""
+    voters = raft.tracker.conf_state.voters
+    return (
+        message.term == raft.term
+        and majority(len(voters)) <= 2
+        and message.sender in voters
+        and raft.id in voters
+        and raft.log.applied >= raft.pending_conf_index  # includes the first entry of this term
+    )
 
 
 def ask_read(raft: Raft, request: ReadRequest) -> None:
@@ -262,6 +285,8 @@ def _maybe_leave(raft: Raft) -> None:
 
 
 def has_messages_due(raft: Raft, announce: bool) -> bool:
+    if raft.is_saving and _is_conf_commit_unsaved(raft):
+        return False
     if raft.heartbeat_due or (raft.read_rounds.waiting and raft.committed_in_term):
         return True
     if announce and raft.read_rounds.unasked:
@@ -274,6 +299,8 @@ def has_messages_due(raft: Raft, announce: bool) -> bool:
 
 
 def compose_messages(raft: Raft, announce: bool) -> None:
+    if raft.is_saving and _is_conf_commit_unsaved(raft):
+        return  # they would pile up in `_send_commit`; if the disk hangs, the followers elect another leader
     if raft.appends_due and raft.tracker.peers:
         _send_appends(raft, announce)
     rounds = raft.read_rounds
@@ -290,10 +317,14 @@ def compose_messages(raft: Raft, announce: bool) -> None:
         _send_heartbeats(raft, rounds.ask_all() if announce or raft.log.unstable.has_more else rounds.ask_quickest())
 
 
+def _is_conf_commit_unsaved(raft: Raft) -> bool:
+    saved = raft.saved.commit
+    return saved < raft.pending_conf_index and raft.log.has_conf_change(saved, raft.log.commit)
+
+
 def _send_commit(raft: Raft, message: Message) -> None:
     """Sends a message with the commit index. If this commits a membership change, it must be on disk first."""
-    saved = raft.saved.commit
-    if saved < raft.pending_conf_index and raft.log.has_conf_change(saved, raft.log.commit):
+    if _is_conf_commit_unsaved(raft):
         raft.send_after_save(message)
     else:
         raft.send(message)

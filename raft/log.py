@@ -1,7 +1,7 @@
 """The replicated log. Its first entries are on disk, and the newest ones may be only in memory.
 
 Invariants: `applied <= applying <= commit <= last_index`; `commit` never decreases; entries up to `commit` are never
-replaced; entries up to `applying` are on this member's own disk.
+replaced; entries up to `applying` are on this member's own disk, unless it runs ahead (`Raft.may_run_ahead`).
 """
 
 from __future__ import annotations
@@ -169,14 +169,27 @@ class Log:
         """Whether there are entries to apply: they are committed, on disk, and no Ready has contained them."""
         return self.applying < self.commit and self.applying < self.stable_index
 
-    def hand_out_committed(self, max_bytes: int) -> tuple[Entry, ...]:
-        """The next entries to apply, not more than `max_bytes`."""
-        hi = min(self.commit, self.stable_index) + 1
-        if hi <= self.applying + 1:
+    def hand_out_committed(
+        self, max_bytes: int, runs_ahead: bool = False, saved_commit: int | None = None
+    ) -> tuple[Entry, ...]:
+        """The next entries to apply, not more than `max_bytes`. They stop before the first unsaved entry, unless
+        `runs_ahead`, and before the first membership change after `saved_commit`."""
+        last = self.commit if runs_ahead else min(self.commit, self.stable_index)
+        if last <= self.applying:
             return ()
-        entries = self.entries(self.applying + 1, hi, max_bytes)
-        self.applying = entries[-1].index
+        entries = self.entries(self.applying + 1, last + 1, max_bytes)
+        if saved_commit is not None and saved_commit < self._last_conf_change:
+            for position, entry in enumerate(entries):
+                if entry.type == CONF_CHANGE and entry.index > saved_commit:
+                    entries = entries[:position]
+                    break
+        if entries:
+            self.applying = entries[-1].index
         return entries
+
+    def can_apply_next(self, saved_commit: int) -> bool:
+        """Whether the next committed entry is free to apply: a membership change waits until its commit is saved."""
+        return self.applying < saved_commit or not self.has_conf_change(self.applying, self.applying + 1)
 
     def applied_to(self, index: int) -> None:
         self.applied = max(self.applied, index)

@@ -88,6 +88,10 @@ COMMIT_ONLY: Final = b"commit"
 """The context of an APP that only tells a new commit index to a follower that has acknowledged all entries. It needs no
 answer: if it gets lost, the next heartbeat has the index. Followers of releases before 0.7 answer anyway."""
 
+RECEIPT: Final = b"receipt"
+"""The context of a HEARTBEAT_RESP that a follower sends on its own, to report entries that it has received but not yet
+saved. With asynchronous saves, the `index` of every HEARTBEAT_RESP is the first index that it does not report."""
+
 
 class Message(NamedTuple):
     """A message between two members; `sender` and `to` are their ids.
@@ -138,7 +142,8 @@ class Ready(NamedTuple):
 
     `messages` can be sent immediately. `persisted_messages` contain votes and acknowledgements. They must not be sent
     before `hard_state`, `entries` and `snapshot` are saved. `committed_entries` were already on this member's disk
-    before this Ready, so the caller can apply them without waiting for the save.
+    before this Ready, so the caller can apply them without waiting for the save. After `RawNode.run_ahead`, they may
+    be only on the disks of a majority of other members.
     """
 
     soft_state: SoftState | None

@@ -77,6 +77,27 @@ class Inflights:
         self._timed = -1
 
 
+class Receipts:
+    """A follower's side of flow control. Acknowledgements wait for the disk, so a slow disk would close the leader's
+    window. A receipt reopens the window without promising durability.
+
+    `index` is the last entry that is known to match the current leader's log."""
+
+    __slots__ = ("_bytes", "_messages", "index")
+
+    def __init__(self) -> None:
+        self.index = self._bytes = self._messages = 0
+
+    def add(self, size: int, max_messages: int) -> bool:
+        """Count a message with entries. Returns whether a receipt is due: a quarter of the smallest window is used."""
+        self._bytes += size
+        self._messages += 1
+        return 4 * self._bytes >= MIN_WINDOW_BYTES or 4 * self._messages >= max_messages
+
+    def reported(self) -> None:
+        self._bytes = self._messages = 0
+
+
 class Progress:
     """`match` is the last index that the member has on disk, `next` the next one to send. `due` requests a message even
     without new entries. `sent_commit` is the last commit index sent to the member, `commit` the one that it has

@@ -17,7 +17,7 @@ from raft.config import Config
 from raft.errors import StorageError
 from raft.log import Log
 from raft.messages import NONE, ConfState, Entry, EntryType, HardState, Message, MessageType, ReadState, Role, Snapshot
-from raft.progress import Progress
+from raft.progress import Progress, Receipts
 from raft.read_only import ForwardedReads, ReadRequest, ReadRounds
 from raft.storage import Storage
 from raft.tracker import Tracker
@@ -31,6 +31,7 @@ class Raft:
     __slots__ = (
         "abstains",
         "appends_due",
+        "async_saves",
         "config",
         "election_elapsed",
         "election_timeout",
@@ -38,15 +39,18 @@ class Raft:
         "heartbeat_due",
         "heartbeat_elapsed",
         "id",
+        "is_saving",
         "lead",
         "lead_transferee",
         "leaving_at",
         "log",
+        "max_unsaved_bytes",
         "messages",
         "pending_conf_index",
         "persisted_messages",
         "read_rounds",
         "read_states",
+        "receipts",
         "received_commit",
         "role",
         "saved",
@@ -71,6 +75,10 @@ class Raft:
         self.role = Role.FOLLOWER
         self.lead = NONE
         self.abstains = False
+        self.async_saves = False
+        self.is_saving = False  # an asynchronous save is in flight, so no Ready may contain another
+        self.max_unsaved_bytes = 0
+        self.receipts = Receipts()
         self.received_commit = 0  # the highest commit index that another leader has sent
         self.tracker = Tracker(config)
         self.tracker.configure(conf_state, self.log.last_index + 1)
@@ -113,6 +121,19 @@ class Raft:
         (section 8)."""
         return self.log.commit >= self.term_start
 
+    @property
+    def may_run_ahead(self) -> bool:
+        """Whether this member may commit and apply entries that its own disk lacks.
+
+        The last saved entry must have the current term. Then the disk contains a prefix of the leader's log, and no
+        stale entry at an index that is applied. `stable_index` is 0 while a snapshot is pending."""
+        log = self.log
+        return log.unstable.size < self.max_unsaved_bytes and log.term(log.stable_index) == self.term
+
+    @property
+    def is_vote_unsaved(self) -> bool:
+        return self.saved.term != self.term or self.saved.vote != self.vote
+
     # Changes of role (sections 5.1 and 5.2).
 
     def become_follower(self, term: int, lead: int) -> None:
@@ -151,6 +172,7 @@ class Raft:
         self.election_elapsed = 0
         self._draw_election_timeout()
         self.tracker.votes = {}
+        self.receipts = Receipts()
         self._drop_reads()
         self._reset_leadership()
 
@@ -192,6 +214,8 @@ class Raft:
         """Commits entries that a majority has on disk. The last of them must be of the leader's own term (section
         5.4.2). Returns whether the commit index has grown."""
         index = self.tracker.committed_index()
+        if self.async_saves and index > self.log.stable_index and not self.may_run_ahead:
+            index = self.log.stable_index  # reads need a commit index that this member can apply
         if index <= self.log.commit or index < self.term_start:
             return False
         for _ in range(index - self.log.commit):
@@ -203,7 +227,9 @@ class Raft:
     def acknowledge_own(self) -> bool:
         """Counts the entries on the leader's own disk. Returns whether the commit index has grown."""
         own = self.tracker.progress.get(self.id)
-        return own is not None and own.maybe_update(self.log.stable_index) and self.maybe_commit()
+        if own is not None:
+            own.maybe_update(self.log.stable_index)
+        return self.maybe_commit()
 
     # Members.
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from raft import candidate, confchange, follower, leader
+from raft import candidate, confchange, follower, held_messages, leader
 from raft.config import Config
 from raft.errors import ProposalDropped, ReadyOutstanding
 from raft.messages import (
@@ -71,7 +71,7 @@ class Status(NamedTuple):
 class RawNode:
     """One member. The beginning of this file explains how to use it."""
 
-    __slots__ = ("_last_hard_state", "_outstanding", "_raft", "_soft_state")
+    __slots__ = ("_last_hard_state", "_outstanding", "_raft", "_saving", "_soft_state")
 
     def __init__(self, config: Config, storage: Storage) -> None:
         """Starts as a follower with the data in `storage`. Raises StorageError if this data is inconsistent."""
@@ -79,6 +79,7 @@ class RawNode:
         self._last_hard_state = self._raft.saved
         self._soft_state = SoftState(NONE, Role.FOLLOWER)
         self._outstanding: Ready | None = None
+        self._saving: Ready | None = None
 
     # State.
 
@@ -105,6 +106,22 @@ class RawNode:
     @property
     def last_index(self) -> int:
         return self._raft.log.last_index
+
+    @property
+    def durable_index(self) -> int:
+        """The last index that is on this member's disk. It is 0 while a received snapshot is being saved."""
+        return self._raft.log.stable_index
+
+    @property
+    def unsaved_bytes(self) -> int:
+        """The approximate memory use of the entries after `durable_index`."""
+        return self._raft.log.unstable.size
+
+    def entries(self, lo: int, hi: int, max_bytes: int) -> tuple[Entry, ...]:
+        """Read the entries `lo..hi-1`, saved or not: at least one, and otherwise up to `max_bytes`.
+
+        Raises Compacted if the log no longer contains `lo`."""
+        return self._raft.log.entries(lo, hi, max_bytes)
 
     @property
     def received_commit(self) -> int:
@@ -153,6 +170,8 @@ class RawNode:
     def tick(self) -> None:
         """Reports that one tick of time has passed."""
         raft = self._raft
+        if raft.is_saving:
+            raft.persisted_messages = held_messages.merge(raft.persisted_messages)
         if raft.role == LEADER:
             leader.tick(raft)
         elif raft.role == Role.FOLLOWER:
@@ -252,26 +271,38 @@ class RawNode:
     def has_ready(self, *, announce: bool = True) -> bool:
         """Whether there is work for the caller."""
         raft = self._raft
-        log, last = raft.log, self._last_hard_state
         return bool(
             raft.messages
-            or raft.persisted_messages
             or raft.read_states
-            or log.has_committed_entries
-            or log.unstable.has_more
+            or (raft.log.applying < raft.log.commit and self._can_apply())
+            or (not raft.is_saving and self._needs_save())
             or (leader.has_messages_due(raft, False) if raft.role == LEADER else raft.forwarded_reads.waiting)
-            or raft.term != last.term
-            or raft.vote != last.vote
             or raft.lead != self._soft_state.lead
             or raft.role != self._soft_state.role
             or (announce and self.has_announcement)
+        )
+
+    def _can_apply(self) -> bool:
+        raft, log = self._raft, self._raft.log
+        if not raft.async_saves:
+            return log.has_committed_entries
+        return (log.has_committed_entries or raft.may_run_ahead) and log.can_apply_next(raft.saved.commit)
+
+    def _needs_save(self) -> bool:
+        raft, log, last = self._raft, self._raft.log, self._last_hard_state
+        return bool(
+            raft.persisted_messages
+            or log.unstable.has_more
+            or raft.term != last.term
+            or raft.vote != last.vote
+            or (raft.async_saves and log.applying < log.commit and not log.can_apply_next(last.commit))
         )
 
     @property
     def has_announcement(self) -> bool:
         """Whether `ready(announce=False)` has postponed any work. Ask when `has_ready(announce=False)` is false."""
         raft = self._raft
-        if raft.log.commit != self._last_hard_state.commit:
+        if raft.log.commit != self._last_hard_state.commit and not raft.is_saving:
             return True
         return raft.role == LEADER and leader.has_messages_due(raft, True)
 
@@ -288,24 +319,37 @@ class RawNode:
             leader.compose_messages(raft, announce)
         else:
             follower.forward_reads(raft)
-        entries, snapshot = raft.log.unstable.hand_out()
-        has_save = bool(entries) or snapshot is not None
-        hard_state, must_sync = self._hand_out_hard_state(announce or has_save)
+        entries: tuple[Entry, ...] = ()
+        persisted: tuple[Message, ...] = ()
+        snapshot, hard_state, must_sync, has_save = None, None, False, False
+        if not raft.is_saving:
+            entries, snapshot = raft.log.unstable.hand_out()
+            has_save = bool(entries) or snapshot is not None
+            hard_state, must_sync = self._hand_out_hard_state(announce or has_save)
+            persisted = tuple(raft.persisted_messages)
+            raft.persisted_messages.clear()
         self._outstanding = Ready(
             self._hand_out_soft_state(),
             hard_state,
             entries,
             snapshot,
-            raft.log.hand_out_committed(raft.config.max_committed_bytes_per_ready),
+            self._hand_out_committed() if raft.log.applying < raft.log.commit else (),
             tuple(raft.messages),
-            tuple(raft.persisted_messages),
+            persisted,
             tuple(raft.read_states),
             must_sync or has_save,
         )
+        if raft.async_saves and (has_save or hard_state is not None):
+            self._saving, raft.is_saving = self._outstanding, True
         raft.messages.clear()
-        raft.persisted_messages.clear()
         raft.read_states.clear()
         return self._outstanding
+
+    def _hand_out_committed(self) -> tuple[Entry, ...]:
+        raft, log = self._raft, self._raft.log
+        runs_ahead = log.commit > log.stable_index and raft.may_run_ahead
+        saved_commit = raft.saved.commit if raft.async_saves else None
+        return log.hand_out_committed(raft.config.max_committed_bytes_per_ready, runs_ahead, saved_commit)
 
     def _hand_out_hard_state(self, with_commit: bool) -> tuple[HardState | None, bool]:
         """The hard state if it must be saved, and whether the save must be synced. Term and vote must be synced.
@@ -332,13 +376,24 @@ class RawNode:
         return self._soft_state
 
     def advance(self, ready: Ready, applied: int | None = None) -> None:
-        """Reports that all work in `ready` is done. Only now does this member count its own vote and entries.
+        """Reports that all work in `ready` is done. Only now does this member count its own vote and entries. With
+        asynchronous saves, this excludes the save, which `saved` reports.
 
         A caller that has applied only some of the committed entries passes the last index that it has applied. The
         next Ready has the others again."""
         if ready is not self._outstanding:
             raise ReadyOutstanding("advance() must get the Ready that ready() returned last")
         self._outstanding = None
+        log = self._raft.log
+        if not self._raft.async_saves:
+            self._count_saved(ready)
+        if ready.committed_entries:
+            last_index = ready.committed_entries[-1].index
+            if applied is not None and applied < last_index:
+                log.applying = last_index = applied
+            log.applied_to(last_index)
+
+    def _count_saved(self, ready: Ready) -> None:
         raft, log = self._raft, self._raft.log
         if ready.hard_state is not None:
             raft.saved = ready.hard_state
@@ -351,8 +406,42 @@ class RawNode:
             log.unstable.stable_to(last.index, last.term)
             if raft.role == LEADER:
                 raft.acknowledge_own()
-        if ready.committed_entries:
-            last_index = ready.committed_entries[-1].index
-            if applied is not None and applied < last_index:
-                log.applying = last_index = applied
-            log.applied_to(last_index)
+
+    # Asynchronous saves. README.md explains them.
+
+    def enable_async_saves(self) -> None:
+        """Let raft continue while a save is in flight. Call this before the first `ready()`.
+
+        Call `advance` as soon as a save has started, and `saved` when it has finished. In between, no Ready contains
+        a hard state, entries, a snapshot or persisted messages."""
+        self._raft.async_saves = True
+
+    def saved(self, ready: Ready) -> None:
+        """Report that the hard state, entries and snapshot of `ready` are saved, and that its snapshot is restored.
+
+        Raises ReadyOutstanding unless this is the save in flight, and `advance` was called for the last Ready."""
+        if ready is not self._saving or self._outstanding is not None:
+            raise ReadyOutstanding("saved() must get the Ready whose save is in flight, after advance()")
+        raft = self._raft
+        self._saving, raft.is_saving = None, False
+        if len(raft.persisted_messages) > 1:
+            raft.persisted_messages = held_messages.merge(raft.persisted_messages)
+        self._count_saved(ready)
+
+    def pause_saves(self, is_paused: bool) -> None:
+        """Keep saves out of each Ready while the caller uses the storage itself, for example to compact the log.
+
+        Raises ReadyOutstanding if a save is in flight."""
+        if self._saving is not None:
+            raise ReadyOutstanding("pause_saves() was called while a save is in flight")
+        self._raft.is_saving = is_paused
+
+    def run_ahead(self, max_unsaved_bytes: int) -> None:
+        """Allow `committed_entries` that a majority has saved but this member has not, while `unsaved_bytes` is below
+        the limit. The initial limit, 0, turns this off. Raises ValueError without asynchronous saves."""
+        raft = self._raft
+        if not raft.async_saves:
+            raise ValueError("run_ahead() requires enable_async_saves()")
+        raft.max_unsaved_bytes = max_unsaved_bytes
+        if raft.role == LEADER:
+            raft.maybe_commit()

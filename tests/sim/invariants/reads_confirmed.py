@@ -11,7 +11,7 @@ from raft.messages import Message, MessageType
 from ..quorum import is_majority
 from .one_change import OneChange
 
-ANSWERS = frozenset({MessageType.HEARTBEAT_RESP, MessageType.APP_RESP})
+ANSWERS = frozenset({MessageType.HEARTBEAT_RESP, MessageType.APP_RESP, MessageType.READ_INDEX})
 CONFIGURATIONS = 3
 """The number of last configurations that may confirm, because a membership change may come after the confirmation."""
 
