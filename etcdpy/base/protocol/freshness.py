@@ -53,6 +53,9 @@ RECOVERY: Final = Freshness(Progress.CURRENT, Progress.STORED, Patience.WITH_MAJ
 STATISTICS: Final = Freshness(Progress.CAUGHT_UP, Progress.STORED, Patience.WITH_MAJORITY)
 """Metrics and v2's statistics, if they need a login."""
 
+V2_READ: Final = Freshness(Progress.CAUGHT_UP, Progress.JOINED, Patience.WITH_MAJORITY)
+"""v2's default reads. A member that crashed ahead of its disk restarts without writes that it had acknowledged."""
+
 LOCAL: Final = Freshness(Progress.STORED, Progress.STORED, Patience.WITH_MAJORITY)
 """The status of this member, and the list of members."""
 

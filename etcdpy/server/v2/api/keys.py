@@ -15,6 +15,7 @@ from typing import Any, Final
 from cluster.members.cluster_version import Version
 from etcdpy.base.golang.form import MAX_FORM_BYTES
 from etcdpy.base.moved import logger_name
+from etcdpy.base.protocol.freshness import V2_READ
 from etcdpy.base.protocol.startup import NOT_READY_HEADER, OWN_AGENT
 from etcdpy.server.http.direct import Answer
 from etcdpy.server.http.request import BodyTooLarge, Request
@@ -133,7 +134,15 @@ class Keys:
             method, request, lambda answer: reply(self._begin_watch(answer, work)), credentials, work
         )
 
-    def perform(self, method: str, request: KeysRequest, reply: Reply, credentials: Credentials, work: Work) -> None:
+    def perform(
+        self,
+        method: str,
+        request: KeysRequest,
+        reply: Reply,
+        credentials: Credentials,
+        work: Work,
+        may_wait: bool = True,
+    ) -> None:
         """Answers a parsed request, if it is allowed."""
         work.name(_NAMES[method])
         if not self._policy.has_caught_up and not self._serves_early(request, work):
@@ -142,6 +151,10 @@ class Keys:
             report_startup_refusal(work.share, reason, self._policy.grace_seconds())
             refusal = self.refusal(EtcdError(RAFT_INTERNAL, reason))
             reply(Response(refusal.status, f"{refusal.headers}{NOT_READY_HEADER}: true\r\n", refusal.body))
+            return
+        if not self._policy.has_caught_up and may_wait and self._must_catch_up(request):
+            retry = partial(self.perform, method, request, reply, credentials, work, may_wait=False)
+            work.cancel_at_end(asyncio.create_task(self._after_catching_up(retry, work)))
             return
         if self._audit and method not in _READS:
             if self._audit.refuses_change():
@@ -160,11 +173,22 @@ class Keys:
         else:
             self._perform_as(method, request, reply, credentials, work, user)
 
+    def _must_catch_up(self, request: KeysRequest) -> bool:
+        """Whether this is a default read during startup, and a reachable majority may know newer data."""
+        operation = request.operation
+        if type(operation) is not Get or operation.quorum or self._service.node.disk.lacks_space:
+            return False
+        return self._policy.grace_seconds() > 0 and not self._policy.serves_at_once(V2_READ)
+
+    async def _after_catching_up(self, retry: Callable[[], None], work: Work) -> None:
+        await self._policy.catch_up(V2_READ, work.share)
+        retry()
+
     def _serves_early(self, request: KeysRequest, work: Work) -> bool:
         """Whether a member that has not caught up accepts the request. Only our own client is known to retry."""
         operation = request.operation
         if type(operation) is Get:
-            if not operation.quorum:
+            if not operation.quorum and not self._must_catch_up(request):
                 return True
         elif type(operation) is not Watch and self._service.node.disk.lacks_space:
             return True  # the client gets the more useful error
