@@ -20,12 +20,13 @@ from setuptools import Extension, setup
 from setuptools.command.build_ext import build_ext
 
 HOT = {
-    "raft": "candidate confchange config errors follower leader log messages progress quorum raft rawnode read_only"
-    " step storage tracker unstable",
-    "cluster": "applier calls clock codec command_queue node packing proposals reads ready window",
+    "raft": "candidate confchange config errors follower held_messages leader log messages progress quorum raft rawnode"
+    " read_only step storage tracker unstable",
+    "cluster": "applier calls clock codec command_queue envelopes forwarded node packing proposals reads ready"
+    " saves window",
     "cluster/elections": "slow_commands",
     "cluster/members": "cluster_version membership",
-    "cluster/storage": "disk durable flusher measured_disk syncer",
+    "cluster/storage": "disk durable flusher measured_disk sync_latency syncer",
     "cluster/storage/wal": "entries record repair segment wal",
     "cluster/transport": "frame inbound outbound stats transport",
     "etcdpy/server": "cluster_service histogram quota snapshot_rows sorting",

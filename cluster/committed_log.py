@@ -21,6 +21,7 @@ from cluster.storage.failures import DataCorrupt
 from cluster.storage.snapshot_files import Snapshotter
 from raft.errors import Compacted
 from raft.messages import Entry, EntryType
+from raft.rawnode import RawNode
 from raft.storage import limit_bytes
 
 KEPT_BYTES: Final = 16 << 20
@@ -62,9 +63,12 @@ class _Tail(NamedTuple):
 
 
 class CommittedLog:
-    """The methods raise Compacted if the entries are gone, and Unavailable while they wait for the disk."""
+    """The methods raise Compacted if the entries are gone. They also read entries that are applied but unsaved."""
 
-    def __init__(self, storage: DurableStorage, files: Snapshotter, applier: Applier, membership: Membership) -> None:
+    def __init__(
+        self, storage: DurableStorage, files: Snapshotter, applier: Applier, membership: Membership, raw: RawNode
+    ) -> None:
+        self._raw = raw
         self.applier = applier
         self._storage = storage
         self._files = files
@@ -98,7 +102,7 @@ class CommittedLog:
         if self._tail is not None and self._tail.start.raft_index <= index <= self._tail.last_index:
             return self._tail.cursor_at(index)
         try:
-            return Cursor(self._membership.cluster_id, index, self._storage.term(index), self._stamp_at(index))
+            return Cursor(self._membership.cluster_id, index, self._term_at(index), self._stamp_at(index))
         except DataCorrupt as damage:
             raise Compacted(str(damage)) from damage
 
@@ -110,18 +114,26 @@ class CommittedLog:
             raise OtherHistory
 
     def after(self, index: int, max_entries: int, max_bytes: int) -> Sequence[Entry]:
-        last = min(self.applier.applied_index, self._storage.last_index, index + max_entries)
+        last = min(self.applier.applied_index, index + max_entries)
         return self._entries(index, last, max_bytes) if last > index else ()
 
     def _entries(self, index: int, last: int, max_bytes: int) -> Sequence[Entry]:
         if self._tail is not None and self._tail.start.raft_index <= index < self._tail.last_index:
             return limit_bytes(self._tail.after(index)[: last - index], max_bytes)
-        return self._storage.entries(index + 1, last + 1, max_bytes)
+        saved = self._storage.last_index
+        if index >= saved:
+            return self._raw.entries(index + 1, last + 1, max_bytes)
+        return self._storage.entries(index + 1, min(last, saved) + 1, max_bytes)
+
+    def _term_at(self, index: int) -> int:
+        if index > self._storage.last_index:
+            return self._entries(index - 1, index, 0)[0].term
+        return self._storage.term(index)
 
     def _stamp_at(self, index: int) -> int:
         storage = self._storage
         for earlier in range(index, storage.first_index - 1, -1):
-            if stamp_ns := stamp_of(storage.entries(earlier, earlier + 1, 0)[0]):
+            if stamp_ns := stamp_of(self._entries(earlier - 1, earlier, 0)[0]):
                 return stamp_ns
         if self._tail is not None and self._tail.last_index == storage.first_index - 1:
             return self._tail.cursor_at(self._tail.last_index).stamp_ns

@@ -1,9 +1,11 @@
-"""The member's main loop: one task that owns the `RawNode`.
+"""The member's main loop, which owns the `RawNode`.
 
-Messages, ticks, proposals and reads wait in lists. The task passes all of them to raft, and processes one `Ready` for
+Messages, ticks, proposals and reads wait in lists. A `turn` passes all of them to raft, and processes one `Ready` for
 all of them together. So many waiting requests share the cost of consensus, disk and network, and a single request
-doesn't wait. Only this task uses the `RawNode`. The other methods add something to a list and wake the task. When the
-applier pauses, the task lets the event loop turn, and then passes messages and ticks to raft before it applies more.
+doesn't wait. The other methods add something to a list and request a turn.
+
+A turn never waits. If it starts a save, the node's task awaits that save, and further turns run as callbacks of the
+event loop meanwhile. When the applier pauses, the next turn passes messages and ticks to raft before it applies more.
 """
 
 from __future__ import annotations
@@ -13,12 +15,13 @@ from collections.abc import Awaitable, Callable, Hashable
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster.applier import Applier, decode_conf_change, is_readable
+from cluster.applier import Applier
 from cluster.calls import CALLS_SINCE, Calls
-from cluster.clock import ClusterClock, pack_reading, unpack_reading
-from cluster.codec import Kind, Payload, pack_payload, pack_value, prefix_of, with_other_prefix, with_prefix
+from cluster.clock import ClusterClock
+from cluster.codec import Kind, Payload, pack_payload, pack_value, with_prefix
 from cluster.command_queue import Asked, Done
-from cluster.disk.disk_status import DiskStatus
+from cluster.disk.disk_status import DiskLag, DiskStatus
+from cluster.envelopes import Envelopes
 from cluster.errors import (
     ClusterError,
     LeaderChanged,
@@ -30,6 +33,7 @@ from cluster.errors import (
     Stopped,
     without_frames,
 )
+from cluster.forwarded import ForwardedProposals
 from cluster.members.cluster_version import ClusterVersion, Version
 from cluster.members.membership import Member, Membership, MembershipError, pack_member
 from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES, check_reconfiguration
@@ -38,8 +42,9 @@ from cluster.process.runtime import Timer
 from cluster.proposals import MAX_COMMAND_BYTES, Proposals
 from cluster.reads import ReadDone, Reading, Reads
 from cluster.ready import ApplierPort, StoragePort, TransportPort, process_ready
+from cluster.saves import Saves
 from raft.errors import InvalidMessage, ProposalDropped
-from raft.messages import COMMIT_ONLY, NONE, ConfChange, ConfChangeType, EntryType, Message, MessageType, Ready, Role
+from raft.messages import COMMIT_ONLY, NONE, ConfChange, ConfChangeType, Message, MessageType, Role
 from raft.rawnode import RawNode
 
 log = get_logger(__name__)
@@ -57,17 +62,7 @@ otherwise fire at once, and send messages that the next write would have saved."
 REST_POLL_SECONDS: Final = 0.005
 """While the window rests after a slow command, the task looks at it this often."""
 
-TELL_TIME: Final = frozenset({MessageType.HEARTBEAT, MessageType.VOTE_RESP})
-"""Messages that contain the cluster time."""
-
-TELL_NEW_TIME: Final = frozenset({MessageType.APP, *TELL_TIME})
-"""The same for a new leader. A follower must not get its entries and keep the time of the previous leader."""
-
-_from_row: Final[Any] = tuple.__new__
-"""Each linearizable read sends heartbeats, and `_replace` is interpreted."""
-
 _CALL: Final = int(MessageType.CALL)
-_HEARTBEAT: Final = int(MessageType.HEARTBEAT)
 
 
 class NodeConfig(NamedTuple):
@@ -92,7 +87,7 @@ class NodeStatus(NamedTuple):
 
 
 class ClusterNode:
-    """One running member. It calls all callbacks from its task. They must not raise exceptions."""
+    """One running member. It calls all callbacks from the event loop. They must not raise exceptions."""
 
     def __init__(
         self,
@@ -117,17 +112,19 @@ class ClusterNode:
         begin a snapshot or to change peers. What `on_elected` proposes is replicated with the new leader's first entry.
         `applying` may wrap `applier`. `adds_data` tells the commands that are refused when space is short.
 
-        `peer_commits` has the highest commit index in the messages of each peer. The peer had these entries on disk.
         `postponements` counts the calls of `postpone_election`. `disk` is the last status that `set_disk` got."""
         self.membership = membership
         self.calls = Calls(config.member_id, transport, monotonic, proposals.last_id)
-        self.peer_commits: dict[int, int] = {}
+        raw.enable_async_saves()
+        self.saves = Saves(raw, storage, monotonic)
+        self.envelopes = Envelopes(raw, clock)
         self.leader_changes = 0
         self.lead_elected_at = 0.0
         self.heartbeats_late = 0
         self.postponements = 0
         self.stopping = False
         self.disk = DiskStatus()
+        self.lag = DiskLag()
         self._adds_data = adds_data
         self._config = config
         self._raw = raw
@@ -147,11 +144,10 @@ class ClusterNode:
         self._heard_at: dict[int, float] = {}
         self._reads = Reads()
         self._as_leader: list[tuple[int, int, float, ReadDone]] = []  # term, commit index, time, and callback
-        self._heard_term = self._heard_lead = NONE
+        self._forwarded = ForwardedProposals(raw, applier, proposals, clock, transport, self._is_early_promotion)
         self._resumption: Timer | None = None
         self._messages: list[Message] = []
         self._actions: list[Callable[[], object]] = []
-        self._own_saves: list[Callable[[], Awaitable[None]]] = []
         self._slow_index = 0  # of the last entry that may be slow
         self._ticked = False
         self._last_tick = monotonic()
@@ -161,6 +157,9 @@ class ClusterNode:
         self._announcement: Timer | None = None
         self._has_inputs = False
         self._sleep: asyncio.Future[None] | None = None
+        self._task: asyncio.Task[Any] | None = None
+        self._is_turn_scheduled = False
+        self._failure: BaseException | None = None  # of a turn outside the task
 
     # Requests. Each call returns immediately.
 
@@ -239,11 +238,6 @@ class ClusterNode:
         """Whether all members know `calls`."""
         return self._version.current >= CALLS_SINCE
 
-    @property
-    def newest_lead(self) -> int:
-        """The leader, even if the task waits for the disk, and raft doesn't know that it has changed."""
-        return self._heard_lead if self._heard_term > self._raw.term else self._raw.lead
-
     def as_leader(self, done: ReadDone) -> None:
         """`done` gets None when this member, as the leader, has applied all entries that it knew to be committed at
         this call, or a `ClusterError`. This needs no messages. It counts as a ReadIndex for a command that `done`
@@ -291,6 +285,9 @@ class ClusterNode:
     def set_disk(self, status: DiskStatus) -> None:
         """From now on, this status decides which commands are refused, and whether new entries wait."""
         self.disk = status
+
+    def set_lag(self, lag: DiskLag) -> None:
+        self.lag = lag
 
     def publish(self, member: Member, done: Done) -> None:
         """Tells the cluster this member's name and client URLs."""
@@ -377,22 +374,15 @@ class ClusterNode:
         return self._reads.ask(done, self._monotonic())
 
     def receive(self, message: Message) -> None:
-        """Handles a message from a peer. Calls don't wait for the task, which may be waiting for the disk."""
-        kind = message.type
-        if kind >= _CALL:
+        """Handles a message from a peer."""
+        if message.type >= _CALL:
             self.calls.receive(message)
-            return
-        if kind == _HEARTBEAT and message.term > self._heard_term:
-            self._heard_term, self._heard_lead = message.term, message.sender
-        if len(self._messages) < MAX_WAITING_MESSAGES:
+        elif len(self._messages) < MAX_WAITING_MESSAGES:
             self._messages.append(message)
             self._wake()
 
     def tick(self) -> None:
-        """Call this after each heartbeat interval. Several ticks during a slow save count only once. Otherwise, this
-        member would start an election because of its own slow disk.
-
-        Old requests time out here, and not in the task, because the task may be waiting for the disk."""
+        """Call this after each heartbeat interval. Old requests time out here."""
         self._ticked = True
         now = self._monotonic()
         begun_before = now - self._config.request_timeout
@@ -426,13 +416,17 @@ class ClusterNode:
         """See `RawNode.abstain`."""
         self._do_soon(partial(self._raw.abstain, abstains))
 
+    def run_ahead(self, max_unsaved_bytes: int) -> None:
+        """See `RawNode.run_ahead`."""
+        self._do_soon(partial(self._raw.run_ahead, max_unsaved_bytes))
+
     def on_each_ready(self, observe: Callable[[], None] | None) -> None:
         """Calls `observe` after each `Ready`, also one that changes nothing, until this is called with None."""
         self._on_each_ready = observe
 
-    def between_saves(self, save: Callable[[], Awaitable[None]]) -> None:
-        """The task awaits `save` before its next `Ready`, because the storage takes one save at a time."""
-        self._own_saves.append(save)
+    def between_saves(self, save: Callable[[], Awaitable[None]], index: int = 0) -> None:
+        """Runs `save` when no other save is in flight, and the entries up to `index` are durable."""
+        self.saves.marks.append((index, save))
         self._wake()
 
     def postpone_election(self) -> None:
@@ -446,9 +440,9 @@ class ClusterNode:
 
     def forget_removed_members(self) -> None:
         """Call this after a change of the membership."""
-        removed = self.membership.removed
-        self.peer_commits = {id_: commit for id_, commit in self.peer_commits.items() if id_ not in removed}
-        self._heard_at = {id_: at for id_, at in self._heard_at.items() if id_ not in removed}
+        for member_id in self.membership.removed:
+            self.envelopes.forget(member_id)
+            self._heard_at.pop(member_id, None)
 
     def transfer_leadership(self, to: int = 0) -> bool:
         """If this member leads, asks another voter to take over: `to`, or the one with the newest log among those
@@ -456,6 +450,7 @@ class ClusterNode:
         progress = self._raw.status().progress
         voters = set(self._raw.conf_state.voters) - {self._config.member_id}
         voters &= {to} if to else self.reachable() - self.disk.full_peers
+        voters = voters - self.lag.stalled_members or voters
         candidates = [(peer.match, member_id) for member_id, peer in progress.items() if member_id in voters]
         if candidates:
             self._do_soon(partial(self._raw.transfer_leader, max(candidates)[1]))
@@ -466,7 +461,7 @@ class ClusterNode:
         self._wake()
 
     def stop(self) -> None:
-        """Ends `run` after the present `Ready`. All waiting and all later requests get `Stopped`."""
+        """Ends `run` once the log is saved. All waiting and all later requests get `Stopped`."""
         self.stopping = True
         self._wake()
 
@@ -474,6 +469,7 @@ class ClusterNode:
 
     async def run(self) -> None:
         """Runs until `stop`. Raises errors of the storage, after which this member must not continue."""
+        self._task = asyncio.current_task()
         try:
             while not self.stopping:
                 if not self._has_inputs:
@@ -482,35 +478,71 @@ class ClusterNode:
                 await self.work()
                 if self._applier.must_pause:
                     await asyncio.sleep(0)
+            await self.saves.save_backlog()
+        except asyncio.CancelledError:
+            if self._failure is None:
+                raise
         finally:
-            self.stopping = True
+            self.stopping, self._task = True, None
             self._proposals.fail_all(Stopped())
             self._answer_as_leader()
             self.calls.expire(float("inf"), Stopped)
             for reading in self._reads.take_expired(float("inf")):
                 reading.done(Stopped())
+        if self._failure is not None:
+            raise self._failure
 
     def _wake(self) -> None:
-        """Like `asyncio.Event.set`, but faster, because this code is compiled and only one task waits."""
+        """Requests a turn."""
         self._has_inputs = True
-        if self._sleep is not None and not self._sleep.done():
+        if self.saves.in_flight is not None:
+            self._schedule_turn()
+        elif self._sleep is not None and not self._sleep.done():
             self._sleep.set_result(None)
 
+    def _schedule_turn(self) -> None:
+        if not self._is_turn_scheduled:
+            self._is_turn_scheduled = True
+            self._call_later(0, self._turn_during_save)
+
+    def _turn_during_save(self) -> None:
+        """An exception ends the task, as if it had happened there."""
+        self._is_turn_scheduled = False
+        if self.saves.in_flight is None or not self._has_inputs or self._task is None:
+            return
+        try:
+            self.turn()
+        except BaseException as failure:
+            self.stopping, self._failure = True, failure
+            self._task.cancel()
+
     async def work(self) -> None:
+        """Runs a turn, and another after each save, until no save is in flight. It awaits only the storage, so a
+        simulator can run it without an event loop. It must not run twice at the same time."""
+        self.turn()
+        while (saving := self.saves.in_flight) is not None:
+            if self._has_inputs:
+                self._schedule_turn()
+            await saving
+            if self.saves.finish():
+                self._after_change()
+            self.turn()
+
+    def turn(self) -> None:
         """Passes all waiting inputs to raft, and processes one `Ready` after the other until there is none, or the
-        applier pauses. It awaits only the storage, so a simulator can run it without an event loop. It must not run
-        twice at the same time."""
+        applier pauses."""
+        if self.stopping:
+            return
         self._applier.begin_turn()
         self._take_inputs()
-        while (self._own_saves or self._raw.has_ready(announce=self._announces)) and not self.stopping:
-            if self._own_saves:
-                await self._own_saves.pop(0)()
-            else:
-                await self._process_one_ready()
+        if self.saves.marks:
+            self.saves.start_mark()
+        while self._raw.has_ready(announce=self._announces) and not self.stopping:
+            self._process_one_ready()
             if self._applier.must_pause:
                 self._call_later(0, self._wake)
                 return
-            if self._has_inputs or self._lead == NONE:  # the save of its own vote can make this member the leader
+            if self._has_inputs:
                 self._take_inputs()
         self._announces = False
         if self._raw.has_announcement:
@@ -530,7 +562,7 @@ class ClusterNode:
         self._announces, self._expects_entries = True, False
         self._wake()
 
-    async def _process_one_ready(self) -> None:
+    def _process_one_ready(self) -> None:
         """Each step runs only if the `Ready` has its input. Most have either entries to save, or entries to apply."""
         # The others must learn of a slow command's commit before this member applies it, to do so at the same time.
         ready = self._raw.ready(announce=self._announces or self._applier.applied_index < self._slow_index)
@@ -541,20 +573,19 @@ class ClusterNode:
             self._note_leader()
         if ready.read_states:
             self._reads.confirm(ready.read_states)
-        if ready.must_sync and (ready.read_states or ready.committed_entries) and self._reads.has_confirmed:
-            self._call_later(0, self._answer_reads)  # after the applying, but during the fsync, which they don't need
-        stamped = self._with_time(ready) if ready.messages or ready.persisted_messages else ready
-        await process_ready(stamped, self._storage, self._transport, self._applying)
+        wrapped = ready
+        if ready.messages or ready.persisted_messages:
+            wrapped = self.envelopes.wrap(ready, self._applier.applied_term)
+        saving = process_ready(wrapped, self._storage, self._transport, self._applying)
+        if saving is not None:
+            self.saves.start(ready, saving)
         self._raw.advance(ready, self._applier.applied_index)
-        if ready.committed_entries or ready.snapshot is not None or ready.soft_state is not None:
+        if ready.committed_entries or ready.soft_state is not None:
             self._after_change()
         elif ready.read_states:
-            self._answer_reads()
+            self._reads.answer(self._applier.applied_index)
         if self._on_each_ready is not None:
             self._on_each_ready()
-
-    def _answer_reads(self) -> None:
-        self._reads.answer(self._applier.applied_index)
 
     def _after_change(self) -> None:
         """Continues all that has waited for the state, or for a leader."""
@@ -577,28 +608,6 @@ class ClusterNode:
         if self._raw.role == Role.CANDIDATE:
             self._clock.begin_election()
 
-    def _with_time(self, ready: Ready) -> Ready:
-        """Adds the cluster time to heartbeats, so that followers know it. Also adds it to votes, because a new leader
-        may not have received a heartbeat since its start."""
-        types = TELL_NEW_TIME if self._applier.applied_term < self._raw.term else TELL_TIME
-        for message in ready.messages + ready.persisted_messages:
-            if message.type in types:
-                soft, hard, entries, snapshot, committed, messages, persisted, reads, must_sync = ready
-                messages, persisted = self._stamped(messages, types), self._stamped(persisted, types)
-                return Ready(soft, hard, entries, snapshot, committed, messages, persisted, reads, must_sync)
-        return ready
-
-    def _stamped(self, messages: tuple[Message, ...], types: frozenset[MessageType]) -> tuple[Message, ...]:
-        return tuple([self._with_stamp(message) if message.type in types else message for message in messages])
-
-    def _with_stamp(self, message: Message) -> Message:
-        if self.is_leader:
-            stamped: Message = _from_row(Message, (*message[:-1], self._clock.stamp_ns()))
-            return stamped
-        reading = self._clock.reading
-        context = pack_reading(reading) if message.type == MessageType.VOTE_RESP else message.context
-        return message._replace(stamp_ns=reading.now_ns if reading.is_known else 0, context=context)
-
     def _take_inputs(self) -> None:
         self._has_inputs = False
         if self._ticked:
@@ -609,7 +618,7 @@ class ClusterNode:
             for message in messages:
                 self._step(message)
         else:
-            may_append = self._step_within(log_limit - self._storage.appended_bytes, messages)
+            may_append = self._step_within(log_limit - self._storage.appended_bytes - self._raw.unsaved_bytes, messages)
         if self._actions:
             actions, self._actions = self._actions, []
             for action in actions:
@@ -620,13 +629,13 @@ class ClusterNode:
         self._take_requests(may_append)
 
     def _take_requests(self, may_append: bool) -> None:
-        """Writes and reads wait here while there is no leader."""
+        """Writes and reads wait here while there is no leader. Writes also wait for a fast disk, to form a batch."""
         lead = self._raw.lead
         if lead == NONE:
             return
         if lead == self._config.member_id:
             self._begin_to_lead()
-        if may_append and self._proposals.has_due:
+        if may_append and self._proposals.has_due and (self.lag.slow_seconds or not self.saves.holds_commands):
             self._propose_due(self._raw.term, lead == self._config.member_id)
         if self._reads.is_round_due:
             self._raw.read_index(self._reads.begin_round(self._monotonic()))
@@ -654,7 +663,7 @@ class ClusterNode:
 
     def _count_late_heartbeats(self) -> None:
         """Call this before each tick, and before the messages, which may be from a new leader. A heartbeat is late
-        after two intervals, as in etcd. The reason is a slow disk or a busy processor."""
+        after two intervals, as in etcd. The reason is a busy processor."""
         now = self._monotonic()
         if self.is_leader and now - self._last_tick > 2 * self._config.heartbeat_interval:
             self.heartbeats_late += len(self.membership.members) - 1
@@ -697,17 +706,17 @@ class ClusterNode:
     # Messages from peers
 
     def _step(self, message: Message) -> None:
-        raw, sender = self._raw, message.sender
+        sender = message.sender
         if message.type == MessageType.PROP:
             if message.reject:
-                self._promotion_refused(message)
-            else:
-                self._step_forwarded(message)
+                self._forwarded.handle_refusal(message)
+            elif self.is_leader:
+                self._begin_to_lead()
+                if self._forwarded.propose(message):
+                    self._slow_index = self._raw.last_index
             return
-        if message.type == MessageType.VOTE_RESP and raw.role == Role.CANDIDATE and message.term == raw.term:
-            self._clock.set_by_voter(message.stamp_ns, unpack_reading(message.context))
         try:
-            raw.step(message)
+            self.envelopes.deliver(message)
         except InvalidMessage as refusal:
             log.warning(
                 "invalid message from a peer dropped", extra={"fields": {"from": f"{sender:x}", "why": str(refusal)}}
@@ -716,48 +725,3 @@ class ClusterNode:
         self._heard_at[sender] = self._last_tick
         if message.context == COMMIT_ONLY and not self._proposals:
             self._announces = True  # the leader has waited for entries already, so one Ready applies and saves
-        if message.commit > self.peer_commits.get(sender, 0):
-            self.peer_commits[sender] = message.commit
-        if message.stamp_ns and sender == raw.lead and message.term == raw.term:
-            self._clock.set_by_leader(message.stamp_ns, message.term)
-
-    def _step_forwarded(self, message: Message) -> None:
-        """Proposes a follower's entries, with the leader's time. Ignores those for another term (see `proposals`)."""
-        if not self.is_leader:
-            return
-        self._begin_to_lead()
-        for entry in message.entries:
-            if not is_readable(entry, self._can_apply):
-                log.warning("malformed proposal from a peer dropped", extra={"fields": {"from": f"{message.sender:x}"}})
-                continue
-            if entry.type == EntryType.NORMAL:
-                if prefix_of(entry.data) != self._raw.term:
-                    continue
-                entry = entry._replace(data=with_other_prefix(self._clock.stamp_ns(), entry.data))
-            elif self._refuses_promotion(message.sender, entry.data):
-                continue
-            try:
-                self._raw.step(Message(MessageType.PROP, self._config.member_id, message.sender, entries=(entry,)))
-            except (ProposalDropped, InvalidMessage):
-                log.debug("forwarded proposal dropped")
-
-    def _can_apply(self, kind: int, body: Any) -> bool:
-        if kind == Kind.COMMANDS:
-            can_apply = self._version.can_apply(body, is_current=self._applier.applied_term == self._raw.term)
-            if can_apply and self._proposals.has_slow_command(body):
-                self._slow_index = self._raw.last_index + 1
-            return can_apply
-        return kind != Kind.VERSION or Version.parse(body) <= self._version.own
-
-    def _refuses_promotion(self, proposer: int, conf_change: bytes) -> bool:
-        """If so, tells the proposer, with a PROP message that has `reject` and the proposal's id."""
-        change, proposal_id, _, _ = decode_conf_change(conf_change)
-        if not self._is_early_promotion(change):
-            return False
-        refusal = Message(MessageType.PROP, proposer, self._config.member_id, self._raw.term, reject=True)
-        self._transport.send([refusal._replace(context=pack_value(proposal_id))])
-        return True
-
-    def _promotion_refused(self, message: Message) -> None:
-        if message.term == self._raw.term and message.sender == self._raw.lead:
-            self._proposals.refuse_change(message.context, LearnerNotReady())

@@ -69,11 +69,6 @@ class Reads:
     def is_round_due(self) -> bool:
         return bool(self._waiting) or self._is_repetition_due
 
-    @property
-    def has_confirmed(self) -> bool:
-        """Whether any read waits only until its index is applied."""
-        return bool(self._confirmed)
-
     def ask(self, done: ReadDone, now: float) -> Reading:
         reading = Reading(done, now)
         self._waiting.append(reading)

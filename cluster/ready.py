@@ -6,8 +6,8 @@ The code makes no decisions, and awaits only the storage. So a simulator can run
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Iterable, Sequence
-from typing import Protocol
+from collections.abc import Awaitable, Coroutine, Iterable, Sequence
+from typing import Any, Protocol
 
 from raft.messages import Entry, HardState, Message, Ready, Snapshot
 
@@ -43,12 +43,26 @@ class ApplierPort(Protocol):
         """Replaces the whole state by the snapshot, if there is one. It is already saved."""
 
 
-async def process_ready(ready: Ready, storage: StoragePort, transport: TransportPort, applier: ApplierPort) -> None:
-    saving = storage.save(ready.hard_state, ready.entries, ready.snapshot, must_sync=ready.must_sync)
+def process_ready(
+    ready: Ready, storage: StoragePort, transport: TransportPort, applier: ApplierPort
+) -> Coroutine[Any, Any, None] | None:
+    """Start the save, and do all work that doesn't depend on it. Returns the remaining work, or None if there is
+    nothing to save. The caller may process further Readys while it awaits the result."""
+    saving = None
+    if ready.entries or ready.hard_state is not None or ready.snapshot is not None:
+        saving = storage.save(ready.hard_state, ready.entries, ready.snapshot, must_sync=ready.must_sync)
     if ready.messages:
         transport.send(ready.messages)  # during the own fsync (Raft thesis, section 10.2.1)
     if ready.committed_entries:
-        applier.apply(ready.committed_entries)  # saved by an earlier Ready, so there is no need to wait
+        applier.apply(ready.committed_entries)  # durable on a majority, so there is no need to wait
+    if saving is not None:
+        return _after_save(saving, ready, transport, applier)
+    if ready.persisted_messages:
+        transport.send(ready.persisted_messages)  # all earlier saves have finished
+    return None
+
+
+async def _after_save(saving: Awaitable[None], ready: Ready, transport: TransportPort, applier: ApplierPort) -> None:
     await saving
     if ready.persisted_messages:
         transport.send(ready.persisted_messages)  # votes and acknowledgements

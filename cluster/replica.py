@@ -18,6 +18,7 @@ from cluster.committed_log import CommittedLog
 from cluster.disk.disk_executor import DiskExecutor
 from cluster.disk.disk_manager import DiskManager
 from cluster.disk.disk_plan import first_history
+from cluster.disk.slow_disks import SlowDisks
 from cluster.elections.data_loss import DataLossCheck
 from cluster.elections.disk_handover import DiskHandover
 from cluster.elections.election_retry import ElectionRetry
@@ -142,7 +143,7 @@ class Replica:
         )
         self._applier.restore(newest)
         self.first_state = self._applier.first_state
-        self.committed_log = CommittedLog(self.storage, files.snapshots, self._applier, self.membership)
+        self.committed_log = CommittedLog(self.storage, files.snapshots, self._applier, self.membership, self._raw)
         self._committed_at_start = self._raw.commit
         self._clock = ClusterClock(runtime.monotonic_ns, runtime.wall_ns, self._clock_file.load())
         self._clock.not_before(self._applier.stamp_ns)
@@ -171,6 +172,9 @@ class Replica:
             adds_data=getattr(state_machine, "adds_data", None),
         )
         self._handover = DiskHandover(self.node, config.election_ticks)
+        self._slow_disks = SlowDisks(
+            self.node, self._raw, self.storage, window, config.election_ticks, config.tick_seconds
+        )
         executor = DiskExecutor(
             storage=self.storage,
             files=files.snapshots,
@@ -190,6 +194,7 @@ class Replica:
             snapshot_count=config.snapshot_count,
             history=first_history(self.id, self._raw.conf_state, config.snapshot_count),
             full_peers=self._handover.full_peers,
+            pending_save_seconds=lambda: self.node.saves.pending_seconds,
             on_status=self.node.set_disk,
             on_repaired=self._save_clock,
         )
@@ -241,7 +246,7 @@ class Replica:
         await self._hand_over(min(HAND_OVER_SECONDS, end - now()))
         self._ticking.cancel()
         self.node.stop()
-        # The last save may wait for space on a full disk. Its content was not acknowledged, so it can be cancelled.
+        # The last save may wait for space on a full disk. No commit depends on it, so it can be cancelled.
         await asyncio.wait([self._work], timeout=max(min(LAST_SAVE_SECONDS, end - now()), POLL_SECONDS))
         self._work.cancel()
         await asyncio.wait([self._work, self._ticking])
@@ -255,14 +260,16 @@ class Replica:
         self.storage.close()
 
     def _has_ended_well(self) -> bool:
-        """After an exception, the state may have half of a command."""
+        """After an exception, the state may have half of a command. A state that is ahead of the log on disk must
+        not be saved either."""
         has_failed = self._work.cancelled() or self._work.exception() is not None or not self._ticking.cancelled()
-        return not (has_failed or self.removed or (self._data_loss is not None and self._data_loss.error))
+        is_ahead = self._applier.applied_index > self._raw.durable_index
+        return not (has_failed or is_ahead or self.removed or (self._data_loss is not None and self._data_loss.error))
 
     def _save_clock(self) -> None:
         self._clock_file.save(self._clock.ahead_of_wall_ns)
 
-    async def _between_saves(self, save: Callable[[], Awaitable[bool]]) -> bool:
+    async def _between_saves(self, index: int, save: Callable[[], Awaitable[bool]]) -> bool:
         """Raises DiskFull. Other errors of the storage end the node."""
         if self._has_node_ended:
             return await save()
@@ -274,7 +281,7 @@ class Replica:
             except DiskFull as full:
                 results.append(full)
 
-        self.node.between_saves(in_node)
+        self.node.between_saves(in_node, index)
         while not results:  # the simulator has no futures
             await self._runtime.sleep(POLL_SECONDS)
         if isinstance(results[0], DiskFull):
@@ -331,6 +338,7 @@ class Replica:
     def tick(self) -> None:
         self.disk.tick()
         self._handover.tick()
+        self._slow_disks.tick()
         self._slow_commands.check(self.node, self.config.tick_seconds)
         self.node.tick()
         self._first_election.check()

@@ -3,7 +3,8 @@ or a renewal waits for all of it. Behind the window, in the `CommandQueue`, clie
 
 **Bytes.** The limit follows the latency of proposals, like a TCP sender that is controlled by delay. If 200 KB were in
 flight and took 60 ms, and 30 ms are allowed, then 100 KB fit. Allowed is `QUEUE_NS` on top of the latency
-without load, so a distant cluster or a slow disk keeps its throughput.
+without load, so a distant cluster or a slow disk keeps its throughput. Under constant load, that latency is never
+sampled, so disks that slow down are reported separately (`disk_ns`).
 
 **Work.** The expected time to apply the commands is limited, too. A slow command is alone in the window. After it, the
 next slow one waits a moment, so that the requests which have piled up don't wait for two.
@@ -40,6 +41,9 @@ BASE_RISES: Final = 50
 """The latency without load falls at once, but rises by at most 1 ms in this many. It may only seem to rise, because
 of the load of other members."""
 
+DISK_WAITS: Final = 3
+"""A proposal may wait for this many fsyncs: the one in flight, one that prepares log space, and its own."""
+
 
 class _Flight:
     """A proposal. `load` is the bytes in flight when it was added, including its own."""
@@ -56,10 +60,11 @@ class _Flight:
 
 
 class Window:
-    """`limit` is the present limit of bytes."""
+    """`limit` is the present limit of bytes. `disk_ns` is the fsync latency of the fastest majority, if slow."""
 
     def __init__(self, monotonic_ns: Callable[[], int], election_timeout_ns: int) -> None:
         self.limit = MIN_BYTES
+        self.disk_ns = 0
         self._monotonic_ns = monotonic_ns
         self._election_timeout_ns = election_timeout_ns
         self._flights: deque[_Flight] = deque()
@@ -79,6 +84,9 @@ class Window:
     def is_resting(self) -> bool:
         """Whether `take_from` may have held a slow command back, so that it must be called again soon."""
         return self._rests_until_ns != 0
+
+    def set_disk_latency(self, seconds: float) -> None:
+        self.disk_ns = int(seconds * 1e9)
 
     def take_from(self, queue: CommandQueue, max_bytes: int) -> list[Asked]:
         """The commands for the next proposal, or none. A proposal fills at most half of the window, so that the network
@@ -101,11 +109,13 @@ class Window:
 
     def _forget_old(self, now_ns: int) -> None:
         """A proposal may be lost, and must not hold its room until its timeout. An old limit may be wrong."""
-        while self._flights and now_ns - self._flights[0].sent_ns > self._election_timeout_ns + self._work * 1e9:
+        lost_ns = self._election_timeout_ns + DISK_WAITS * self.disk_ns
+        while self._flights and now_ns - self._flights[0].sent_ns > lost_ns + self._work * 1e9:
             self._remove_first()
         age_ns = now_ns - self._period_begun_ns
-        if age_ns > PERIOD_NS:
-            self.limit = self._best if age_ns < 2 * PERIOD_NS else MIN_BYTES
+        period_ns = PERIOD_NS + DISK_WAITS * self.disk_ns
+        if age_ns > period_ns:
+            self.limit = self._best if age_ns < 2 * period_ns else MIN_BYTES
             self._best, self._period_begun_ns = MIN_BYTES, now_ns
 
     def add(self, proposal_id: int, size: int, work: float) -> None:
@@ -135,6 +145,7 @@ class Window:
         elif flight.load <= MIN_BYTES:
             risen_ns = self._base_ns + (now_ns - self._base_at_ns) // BASE_RISES if self._base_at_ns else latency_ns
             self._base_ns, self._base_at_ns = min(latency_ns, risen_ns, self._election_timeout_ns // 4), now_ns
-        fitting = min(flight.load * (self._base_ns + QUEUE_NS) // latency_ns, 2 * flight.load, MAX_BYTES)
+        allowed_ns = self._base_ns + QUEUE_NS + DISK_WAITS * self.disk_ns
+        fitting = min(flight.load * allowed_ns // latency_ns, 2 * flight.load, MAX_BYTES)
         self._best = max(self._best, fitting)
         self.limit = max(self.limit, fitting)

@@ -42,10 +42,10 @@ class DiskExecutor:
         applier: Applier,
         state_machine: StateMachine,
         conf_state: Callable[[], messages.ConfState],
-        between_saves: Callable[[Callable[[], Awaitable[bool]]], Awaitable[bool]],
+        between_saves: Callable[[int, Callable[[], Awaitable[bool]]], Awaitable[bool]],
         runtime: Runtime,
     ) -> None:
-        """`between_saves` runs a save of its own while the node makes none."""
+        """`between_saves` runs a save of its own while the node makes none, once the given index is durable."""
         self._storage = storage
         self._files = files
         self._applier = applier
@@ -139,7 +139,7 @@ class DiskExecutor:
     async def _regular(self, snapshot: messages.Snapshot, write: Work, keep: Keep) -> None:
         """The old files are deleted in the background, in steps that don't delay the log."""
         storage = self._storage
-        await self._between_saves(partial(storage.mark, snapshot))
+        await self._between_saves(snapshot.index, partial(storage.mark, snapshot))
         await storage.make_way()
         await write()
         storage.adopt(snapshot)
@@ -148,7 +148,7 @@ class DiskExecutor:
     async def _checkpoint(self, snapshot: messages.Snapshot, write: Work, keep: Keep) -> None:
         storage = self._storage
         await storage.recreate()
-        has_new_log = await self._between_saves(partial(storage.mark, snapshot, restart=True))
+        has_new_log = await self._between_saves(snapshot.index, partial(storage.mark, snapshot, restart=True))
         await write()
         storage.adopt(snapshot)
         await storage.drop_now(keep)
@@ -160,7 +160,8 @@ class DiskExecutor:
     async def _fail(self, snapshot: messages.Snapshot, failure: Exception) -> None:
         """Cleans up, and raises the failure."""
         if isinstance(failure, ChildFailed):
-            self._files.discard(failure.pid)  # a killed child can't delete its own files
+            # A killed child can't delete its own files.
+            await self._runtime.in_thread(partial(self._files.discard, failure.pid))
         fields = {"raft_index": snapshot.index, "reason": _described(failure)}
         cause = failure.__cause__ if isinstance(failure, DumpFailed) else None
         log.warning("snapshot failed", exc_info=cause, extra={"fields": fields})

@@ -63,6 +63,7 @@ class DiskManager:
         snapshot_count: int,
         history: History,
         full_peers: Callable[[], frozenset[int]],
+        pending_save_seconds: Callable[[], float] = float,
         on_status: Callable[[DiskStatus], None],
         on_repaired: Callable[[], None],
     ) -> None:
@@ -77,6 +78,7 @@ class DiskManager:
         self._runtime = runtime
         self._snapshot_count = snapshot_count
         self._full_peers = full_peers
+        self._pending_save_seconds = pending_save_seconds
         self._on_status = on_status
         self._on_repaired = on_repaired
         self._replayed_index = max(storage.initial_state()[0].commit, 1)
@@ -174,6 +176,7 @@ class DiskManager:
             now=self._runtime.monotonic(),
             snapshot_count=self._snapshot_count,
             keep=storage.keep,
+            pending_save_seconds=self._pending_save_seconds(),
             must_fork=self._must_fork,
             snapshot_index=storage.last_snapshot.index,
             appended_bytes=storage.appended_bytes,

@@ -33,6 +33,9 @@ RETRY_SECONDS: Final = 30.0
 
 ATTEMPTS_WITHOUT_FILES: Final = 3
 
+STALL_SECONDS: Final = 0.1
+"""No regular snapshot starts while a save of the log has been pending for longer."""
+
 LAST_BYTES: Final = 1 << 30
 """A larger state gets no checkpoint at a stop, because it would not end in time."""
 
@@ -126,6 +129,7 @@ class Facts(NamedTuple):
     # The configuration
     snapshot_count: int = 100_000
     keep: Keep = Keep()
+    pending_save_seconds: float = 0.0
     must_fork: bool = False  # the state machine has no `freeze`, and a child process dumps it
     # The files
     snapshot_index: int = 0
@@ -271,7 +275,10 @@ def _keep_after_checkpoint(facts: Facts) -> Keep:
 
 
 def _can_snapshot(facts: Facts) -> bool:
-    """With damage, only a checkpoint helps, and the old files may be the last good ones."""
+    """With damage, only a checkpoint helps, and the old files may be the last good ones. During a stall, a state
+    machine without `freeze` would block the event loop with its writes."""
+    if facts.pending_save_seconds > STALL_SECONDS:
+        return False
     is_new = facts.applied_index > facts.snapshot_index and not facts.is_within_entry
     return is_new and facts.space.fits and facts.damage is None and facts.now >= facts.history.snapshot_retry_at
 

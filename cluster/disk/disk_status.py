@@ -61,3 +61,15 @@ class DiskStatus(NamedTuple):
     def should_lead(self) -> bool:
         """False if another member may be able to take the writes that this one refuses."""
         return self.reason is None or self.reason is Reason.PEERS_FULL
+
+
+class DiskLag(NamedTuple):
+    """How slow the disks are, as of the last tick."""
+
+    slow_seconds: float = 0.0  # the latency of this member's disk, or 0 if it is fast
+    is_slow: bool = False  # for long enough to tell the operator
+    pending_seconds: float = 0.0  # the age of the save in flight
+    unsaved_bytes: int = 0
+    is_stalled: bool = False  # a save has been pending for an election timeout
+    are_commits_stalled: bool = False  # entries are waiting, and none was committed for an election timeout
+    stalled_members: frozenset[int] = frozenset()  # they are unfit to take over the leadership

@@ -42,6 +42,8 @@ log = get_logger(__name__)
 RUNS_KEPT: Final = 100
 SAVE_SECONDS: Final = 5.0
 """While the peers' logs grow, their indexes are saved this often."""
+SLOW_SAVES: Final = 50
+"""On a slow disk, the interval is the time of this many saves of the log."""
 
 YOUNG_RUNS: Final = 3
 YOUNG_SECONDS: Final = 600.0
@@ -107,7 +109,8 @@ class DataLossCheck:
         member, lag = node.membership.get(peer), node.follower_lags().get(peer)
         started = LAST_FIRST_INDEX + 1 if member is not None and member.has_started else 0
         acknowledged = 0 if lag is None else node.raft_index - lag
-        return known._replace(last_index=max(known.last_index, started, acknowledged, node.peer_commits.get(peer, 0)))
+        stated = node.envelopes.peer_commits.get(peer, 0)
+        return known._replace(last_index=max(known.last_index, started, acknowledged, stated))
 
     async def remember(self, peer: int, theirs: Introduction) -> None:
         known = self._known(peer)._replace(directory_id=theirs.directory_id, run=theirs.run)
@@ -120,7 +123,9 @@ class DataLossCheck:
             await self._file.save(self._directory)
 
     def tick(self) -> None:
-        if self._monotonic() - self._saved_at >= SAVE_SECONDS:
+        """The file's two fsyncs delay the log, so a slow disk writes it less often, and a stalled one not at all."""
+        interval = max(SAVE_SECONDS, SLOW_SAVES * max(self._node.lag.slow_seconds, self._node.saves.pending_seconds))
+        if self._monotonic() - self._saved_at >= interval:
             self.save()
 
     def save(self) -> None:

@@ -8,9 +8,13 @@ elections over slow links can finish.
 
 from __future__ import annotations
 
+from typing import Final
+
 from cluster.elections.first_election import TICKS_PER_TURN
 from cluster.node import ClusterNode
 from raft.messages import Role
+
+SLOW_SAVE_SECONDS: Final = 0.1
 
 
 class ElectionRetry:
@@ -26,6 +30,9 @@ class ElectionRetry:
         if status.lead:
             self._ticks, self._may_retry = 0, True
         elif self._may_retry and status.role != Role.FOLLOWER:
+            if self._node.saves.pending_seconds > SLOW_SAVE_SECONDS:
+                self._may_retry = False  # the election is slow, not failed, and a retry would discard its votes
+                return
             self._ticks += 1
             connected = self._node.reachable().intersection(self._node.membership.voters)
             if self._ticks > TICKS_PER_TURN * sum(voter <= status.member_id for voter in connected):

@@ -67,7 +67,7 @@ class LocalMember(Generic[Machine]):
         self._comparison = Comparison(replica, checked.digest_text if checked.has_digest else None, self._notify)
         replica.at_each_tick(self._comparison.tick)
         replica.after_each_ready(self._notify)
-        replica.at_each_tick(self._notify)  # no Ready comes while the disk hangs
+        replica.at_each_tick(self._notify)  # a backoff of `Succession` ends without a Ready
         self._notify()
         replica.start()
         self._running = asyncio.create_task(self._run())
@@ -265,7 +265,7 @@ class LocalMember(Generic[Machine]):
     @property
     def _leading_term(self) -> int:
         """0 unless this member leads, and will go on."""
-        leads = self.is_leader and self._node.newest_lead == self._replica.id and not self._replica.ended.is_set()
+        leads = self.is_leader and not self._replica.ended.is_set()
         return self._node.term if leads else 0
 
     async def _wait_for_leadership(self) -> int:

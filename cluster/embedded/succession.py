@@ -54,7 +54,7 @@ class Succession:
 
     @property
     def _ready_in(self) -> float:
-        can_work = self._waiting_tasks and self._node.disk.should_lead
+        can_work = self._waiting_tasks and self._node.disk.should_lead and not self._node.lag.is_stalled
         return max(self._backoff_ends - self._now(), 0.0) if can_work else inf
 
     @contextmanager

@@ -25,6 +25,7 @@ class ClockFile:
         self._disk = disk
         self._path = path
         self._saved_ns: int | None = None
+        self._is_writing = False
 
     def load(self) -> int:
         try:
@@ -35,15 +36,20 @@ class ClockFile:
             return 0
 
     def update(self, ahead_of_wall_ns: int) -> None:
-        """Saves the number if it has changed much, because of a new leader or a wall clock that was set."""
+        """Saves the number if it has changed much, because of a new leader or a wall clock that was set. It
+        waits for an earlier write: on a slow disk, each tick would otherwise queue two fsyncs ahead of the log."""
+        if self._is_writing:
+            return
         if self._saved_ns is None or abs(ahead_of_wall_ns - self._saved_ns) > _CLOSE_ENOUGH_NS:
             self.save(ahead_of_wall_ns)
 
     def save(self, ahead_of_wall_ns: int) -> None:
         """Returns immediately. If the disk is full or broken, the storage reports it."""
+        self._is_writing = True
         self._syncer.defer(partial(self._write, ahead_of_wall_ns))
 
     def _write(self, ahead_of_wall_ns: int) -> None:
         with contextlib.suppress(OSError):
             replace_file(self._disk, self._path, msgpack.packb([_VERSION, ahead_of_wall_ns]))
             self._saved_ns = ahead_of_wall_ns
+        self._is_writing = False

@@ -39,11 +39,12 @@ from cluster.storage.retention import Keep, purge
 from cluster.storage.snapshot_files import SNAPSHOTS_KEPT, SnapshotName, Snapshotter
 from cluster.storage.snapshot_format import CorruptSnapshot, SnapshotReader, encoded
 from cluster.storage.space import Free
-from cluster.storage.syncer import Syncer
+from cluster.storage.sync_latency import SyncLatency
+from cluster.storage.syncer import Syncer, Write
 from cluster.storage.wal.entries import MEMORY_BYTES, SavedEntries
 from cluster.storage.wal.record import CorruptLog, Mark
 from cluster.storage.wal.repair import Metadata, ReplayedLog, Tail, read_log
-from cluster.storage.wal.wal import SEGMENT_BYTES, WAL, Batch
+from cluster.storage.wal.wal import SEGMENT_BYTES, WAL, Append, Batch
 from raft.errors import Compacted, StorageError
 from raft.messages import ConfState, Entry, HardState, Snapshot
 
@@ -118,6 +119,7 @@ class DurableStorage:
         self._can_reserve = True
         self._has_reserve = False  # also while it is deleted, so that no write is refused in that moment
         self.free_space = inspection.free_space
+        self.latency = SyncLatency()
         self.keep = Keep(config.snapshots_kept, config.segments_kept)
         self.damage: str | None = None
         self.applied_index = 0
@@ -166,7 +168,7 @@ class DurableStorage:
         """Starts to save all three. The awaitable ends when they are on disk. If the disk is full, it waits for free
         space. A `snapshot` is one from another member (`Snapshotter.begin`), and replaces the log.
 
-        Without `must_sync`, a hard state alone is written immediately in this thread, without fsync.
+        Without `must_sync`, a hard state alone is written without fsync. The calling thread never writes.
 
         Raises StorageFailed, RecordTooLarge and StorageError, either immediately or when awaited.
         """
@@ -175,25 +177,12 @@ class DurableStorage:
         self._check_follows(entries, snapshot)
         mark = None if snapshot is None else Mark(snapshot.index, snapshot.term, installed=True)
         batch = self._wal.prepare(hard_state, entries, mark)
-        written = snapshot is None and self._try_write(batch)
-        if not written:
-            write = partial(self._write, batch, snapshot)
-            return self._finish(self._syncer.run(write), write, hard_state, batch, snapshot)
-        if must_sync or entries:
-            return self._finish(self._syncer.flush(self._wal), self._wal.sync, hard_state, batch, None)
-        self._hard_state = hard_state or self._hard_state
-        return _DONE
-
-    def _try_write(self, batch: Batch) -> bool:
-        """Writes the batch in this thread, without fsync, if there is prepared space. Returns whether it succeeded. A
-        copy-on-write file system may be full even with prepared space."""
-        if not self._wal.fits(batch):
-            return False
-        try:
-            self._wal.write(batch, sync=False)
-        except DiskFull:
-            return False
-        return True
+        if snapshot is not None or not self._wal.fits(batch):
+            return self._finish(
+                self._syncer.run(partial(self._write, batch, snapshot)), None, hard_state, batch, snapshot
+            )
+        append = Append(self._wal, batch, must_sync or bool(entries))
+        return self._finish(self._syncer.flush(append, append.write), append.write, hard_state, batch, None)
 
     def _check_follows(self, entries: Sequence[Entry], installed: Snapshot | None) -> None:
         """Raises StorageError for data that doesn't follow the log, because it could not be read again."""
@@ -215,7 +204,7 @@ class DurableStorage:
     async def _finish(
         self,
         writing: Awaitable[None],
-        write: Callable[[], None],
+        write: Write | None,
         hard_state: HardState | None,
         batch: Batch,
         installed: Snapshot | None,
@@ -227,7 +216,9 @@ class DurableStorage:
             except DiskFull as full:
                 log.error("disk full, waiting for space: %s", full)
             await self._pause()
-            writing = self._syncer.run(write)
+            writing = self._syncer.run(partial(self._write, batch, installed))
+        if write is not None and write.must_sync:
+            self.latency.add(write.seconds, len(write.data))
         self._hard_state = hard_state or self._hard_state
         if installed is not None:
             self._entries.clear(installed.index, installed.term)

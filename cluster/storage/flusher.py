@@ -1,4 +1,4 @@
-"""Calls `fdatasync` in a C thread of the library caio.
+"""Calls `pwrite` and `fdatasync` in a C thread of the library caio.
 
 A Python thread must wait for the global interpreter lock, which the event loop often holds, and each switch takes as
 long as a short fsync. A C thread needs this lock only to report the result.
@@ -10,22 +10,29 @@ and unmaps it again, which interrupts the other processors. That made all writes
 from __future__ import annotations
 
 import errno
+import os
 from collections.abc import Callable
 from time import perf_counter
 from typing import Any
 
 from caio.thread_aio import Context, Operation
 
+from cluster.storage.syncer import Write
+
 Flushed = Callable[[OSError | None], object]
 
 
 class Flusher:
-    """Syncs one file at a time. `observe` receives the duration of each fsync in seconds, in the C thread."""
+    """Flushes one file at a time. `observe` receives the duration of each fsync in seconds, including the write before
+    it, in the C thread."""
 
     def __init__(self, observe: Callable[[float], None]) -> None:
         self._observe = observe
-        self._context: Any = Context(max_requests=2, pool_size=1)
-        self._operation: Any = None
+        self._uses_fsync = True
+        self._context: Any = Context(max_requests=4, pool_size=1)  # a single thread keeps the order
+        self._sync: Any = None
+        self._write: Any = None
+        self._request: Write | None = None
         self._begun = 0.0
         self._flushed: Flushed
 
@@ -33,32 +40,55 @@ class Flusher:
         """Begins `fdatasync(handle)`. At its end, `flushed` is called in the C thread with an error or None, and must
         not raise. The next call is allowed only after that."""
         self._flushed = flushed
-        self._operation = operation = Operation.fdsync(handle)
-        operation.set_callback(self._end)
+        self._context.submit(self._prepare_sync(handle))
+
+    def begin_write(self, handle: int, write: Write, flushed: Flushed) -> None:
+        """Like `begin`, but writes first."""
+        self._flushed, self._request = flushed, write
+        self._write = operation = Operation.write(write.data, handle, write.offset)
+        if write.must_sync and self._uses_fsync:
+            self._context.submit(operation, self._prepare_sync(handle))
+        else:
+            operation.set_callback(self._written)
+            self._context.submit(operation)
+
+    def _prepare_sync(self, handle: int) -> Any:
+        self._sync = operation = Operation.fdsync(handle)
+        operation.set_callback(self._synced)
         self._begun = perf_counter()
-        self._context.submit(operation)
+        return operation
 
-    def _end(self, result: int) -> None:
-        self._observe(perf_counter() - self._begun)
-        self._flushed(None if result == 0 else self._failure())
+    def _synced(self, result: int) -> None:
+        seconds = perf_counter() - self._begun
+        self._observe(seconds)
+        if self._request is not None:
+            self._request.seconds = seconds
+        if result == 0:
+            self._written(result)
+        else:  # takes precedence over an error of the write, because it must never be retried
+            self._write = self._request = None
+            self._flushed(OSError(self._sync.error, os.strerror(self._sync.error)))
 
-    def _failure(self) -> OSError:
-        try:
-            self._operation.get_value()
-        except SystemError as error:  # caio reports only the error's text, not its number
-            return OSError(errno.EIO, str(error))
-        return OSError(errno.EIO, "fdatasync failed")
+    def _written(self, result: int) -> None:
+        """A short write counts as a full disk. If it has another cause, the retry reports that."""
+        write, request, self._write, self._request = self._write, self._request, None, None
+        if request is None or write.result == len(request.data):
+            self._flushed(None)
+        else:
+            request.has_failed, number = True, write.error or errno.ENOSPC
+            self._flushed(OSError(number, os.strerror(number)))
 
     def close(self) -> None:
-        """Waits for a running fsync."""
+        """Waits for a running flush."""
         self._context.close()
 
 
-class NoFlusher:
-    """Reports success at once, for a member that does not use fsync."""
+class NoFlusher(Flusher):
+    """Only writes, for a member that does not use fsync."""
+
+    def __init__(self) -> None:
+        super().__init__(lambda seconds: None)
+        self._uses_fsync = False
 
     def begin(self, handle: int, flushed: Flushed) -> None:
         flushed(None)
-
-    def close(self) -> None:
-        pass

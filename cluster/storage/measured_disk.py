@@ -1,8 +1,7 @@
-"""A disk that measures the write-ahead log and the snapshots: the duration of each fsync, and the bytes written to the
-log.
+"""A disk that measures the write-ahead log and the snapshots: the duration of each fsync.
 
 These are the most important metrics for operators, because a slow disk makes the whole cluster slow (etcd:
-`etcd_disk_wal_fsync_duration_seconds`, `etcd_disk_wal_write_bytes_total`, `etcd_snap_fsync_duration_seconds`).
+`etcd_disk_wal_fsync_duration_seconds`, `etcd_snap_fsync_duration_seconds`).
 """
 
 from __future__ import annotations
@@ -13,7 +12,6 @@ from collections.abc import Callable
 
 from cluster.storage.disk import RealDisk
 from cluster.storage.snapshot_files import SUFFIX as SNAPSHOT_SUFFIX
-from cluster.storage.wal.record import MARKER
 from cluster.storage.wal.segment import SUFFIX as LOG_SUFFIX
 
 Observe = Callable[[float], None]
@@ -32,7 +30,6 @@ class MeasuredDisk(RealDisk):
     def __init__(
         self, observe: Observe, observe_snapshot: Observe = _ignore, fsync: bool = True, observe_save: Observe = _ignore
     ) -> None:
-        self.log_bytes_written = 0
         self._fsync = fsync
         self._observe = observe
         self._observe_snapshot = observe_snapshot
@@ -77,11 +74,6 @@ class MeasuredDisk(RealDisk):
     def unlink(self, path: str) -> None:
         self._created_at.pop(path, None)
         super().unlink(path)
-
-    def pwrite(self, handle: int, data: bytes, offset: int) -> None:
-        super().pwrite(handle, data, offset)
-        if handle in self._log_handles and data.startswith(MARKER):  # records, not the zeros that prepare their space
-            self.log_bytes_written += len(data)
 
     def fdatasync(self, handle: int) -> None:
         if not self._fsync:

@@ -31,7 +31,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from cluster.process.logs import get_logger
-from cluster.storage.disk import Disk, opened, syncing, writing
+from cluster.storage.disk import Disk, syncing, writing
 from cluster.storage.snapshot_format import (
     _MAGIC,
     CorruptSnapshot,
@@ -168,9 +168,10 @@ class Snapshotter:
         return reader
 
     def size(self, name: SnapshotName) -> int:
-        """0 if the file can't be opened."""
-        with contextlib.suppress(OSError), opened(self._disk, self.path(name)) as handle:
-            return self._disk.size(handle)
+        """0 if the file is missing. It doesn't open the file, which can block on a frozen volume."""
+        with contextlib.suppress(OSError):
+            if status := self._disk.status(self.path(name)):
+                return status.size
         return 0
 
     def open_reader(self, snapshot: Snapshot) -> SnapshotReader:

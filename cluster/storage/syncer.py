@@ -2,7 +2,7 @@
 
 There is a single queue, because the operations must run in their original order. `WorkerThread` is faster than an
 executor: it needs one `SimpleQueue.put` for each operation, and one `call_soon_threadsafe` for its result. The most
-frequent operation, the fsync of the log, is faster still: if the queue is empty, it goes directly to the `Flusher`.
+frequent operation, appending to the log, is faster still: if the queue is empty, it goes directly to the `Flusher`.
 """
 
 from __future__ import annotations
@@ -12,14 +12,31 @@ import threading
 from collections.abc import Awaitable, Callable, Generator
 from functools import partial
 from queue import SimpleQueue
+from time import perf_counter
 from typing import Any, Protocol, TypeVar
 
 from cluster.process.logs import get_logger
-from cluster.storage.failures import StorageFailed
+from cluster.storage.failures import DiskFull, StorageFailed
 
 log = get_logger(__name__)
 
 T = TypeVar("T")
+
+
+class Write:
+    """The data that a flush writes before its fsync. Without `must_sync`, the fsync is skipped.
+
+    The disk thread sets `seconds` to the duration of both, so that a busy event loop doesn't look like a slow disk.
+    It sets `has_failed` if the reported error is that of the write, which may be retried, unlike an fsync."""
+
+    __slots__ = ("data", "has_failed", "must_sync", "offset", "seconds")
+
+    def __init__(self, data: bytes, offset: int, must_sync: bool) -> None:
+        self.data = data
+        self.offset = offset
+        self.must_sync = must_sync
+        self.seconds = 0.0
+        self.has_failed = False
 
 
 class Flushable(Protocol):
@@ -32,13 +49,15 @@ class Flushable(Protocol):
         """Blocks. Raises StorageFailed."""
 
     def synced(self, error: OSError | None) -> None:
-        """Reports the result of an fsync. Raises StorageFailed if it failed."""
+        """Reports the result of the flush. Raises StorageFailed or DiskFull if it failed."""
 
 
 class FsyncThread(Protocol):
     """The interface of `flusher.Flusher`."""
 
     def begin(self, handle: int, flushed: Callable[[OSError | None], object]) -> None: ...
+
+    def begin_write(self, handle: int, write: Write, flushed: Callable[[OSError | None], object]) -> None: ...
 
     def close(self) -> None: ...
 
@@ -47,8 +66,9 @@ class Syncer(Protocol):
     def run(self, work: Callable[[], T]) -> Awaitable[T]:
         """Runs `work` after all earlier operations. The awaitable has its result or exception."""
 
-    def flush(self, file: Flushable) -> Awaitable[None]:
-        """Has the same effect as `run(file.sync)`. Only one flush at a time is allowed."""
+    def flush(self, file: Flushable, write: Write | None = None) -> Awaitable[None]:
+        """Has the same effect as `run(file.sync)`. If `file.sync` writes data first, `write` must describe that data.
+        Only one flush at a time is allowed."""
 
     def defer(self, work: Callable[[], object]) -> None:
         """Runs `work` after all earlier operations, without a way to wait for it. `work` must not raise. May be called
@@ -65,7 +85,7 @@ class Flush:
         self.file = file
         self.future = future
         self.error: OSError | None = None
-        self.failure: StorageFailed | None = None
+        self.failure: Exception | None = None
 
 
 class WorkerThread:
@@ -93,12 +113,16 @@ class WorkerThread:
         self.defer(lambda: _run_for(loop, future, work))
         return future
 
-    def flush(self, file: Flushable) -> Awaitable[None]:
+    def flush(self, file: Flushable, write: Write | None = None) -> Awaitable[None]:
         if self._flusher is None or self._unfinished:
-            return self.run(file.sync)
+            return self.run(file.sync if write is None else partial(_sync_timed, file, write))
         loop = asyncio.get_running_loop()
         self._flush = flush = Flush(file, loop.create_future())
-        self._flusher.begin(file.handle, partial(self._tell_flushed, loop, flush))
+        flushed = partial(self._tell_flushed, loop, flush)
+        if write is None:
+            self._flusher.begin(file.handle, flushed)
+        else:
+            self._flusher.begin_write(file.handle, write, flushed)
         return flush.future
 
     def _tell_flushed(self, loop: asyncio.AbstractEventLoop, flush: Flush, error: OSError | None) -> None:
@@ -120,7 +144,7 @@ class WorkerThread:
             return
         try:
             flush.file.synced(flush.error)
-        except StorageFailed as failure:
+        except (StorageFailed, DiskFull) as failure:
             flush.failure = failure
         self._flush = None
         held_back, self._held_back = self._held_back, []
@@ -154,6 +178,12 @@ class WorkerThread:
                 log.exception("deferred disk work failed")
             with self._counting:
                 self._unfinished -= 1
+
+
+def _sync_timed(file: Flushable, write: Write) -> None:
+    begun = perf_counter()
+    file.sync()
+    write.seconds = perf_counter() - begun
 
 
 def _run_for(loop: asyncio.AbstractEventLoop, future: asyncio.Future[T], work: Callable[[], T]) -> None:
@@ -191,7 +221,7 @@ class InlineSyncer:
     def run(self, work: Callable[[], T]) -> Awaitable[T]:
         return _Inline(work)
 
-    def flush(self, file: Flushable) -> Awaitable[None]:
+    def flush(self, file: Flushable, write: Write | None = None) -> Awaitable[None]:
         return self.run(file.sync)
 
     def defer(self, work: Callable[[], object]) -> None:

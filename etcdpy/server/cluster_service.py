@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Any, Final, Protocol
 
 from cluster.calls import Calls
-from cluster.disk.disk_status import DiskStatus
+from cluster.disk.disk_status import DiskLag, DiskStatus
 from cluster.errors import NotEnoughStartedMembers, RequestTimeout
 from cluster.members.cluster_version import FIRST, Version
 from cluster.members.membership import Member, Membership, PeerUrlExists, compute_member_id
@@ -49,6 +49,8 @@ class Node(Protocol):
     def status(self) -> NodeStatus: ...
 
     @property
+    def lead(self) -> int: ...
+    @property
     def is_leader(self) -> bool: ...
     @property
     def term(self) -> int: ...
@@ -58,6 +60,8 @@ class Node(Protocol):
     def last_index(self) -> int: ...
     @property
     def disk(self) -> DiskStatus: ...
+    @property
+    def lag(self) -> DiskLag: ...
     @property
     def membership(self) -> Membership: ...
 
@@ -116,10 +120,6 @@ class Node(Protocol):
     @property
     def can_call(self) -> bool:
         """Whether all members know calls. A member can always call itself."""
-
-    @property
-    def newest_lead(self) -> int:
-        """The leader, even while this member's disk hangs."""
 
     @property
     def request_timeout(self) -> float: ...

@@ -332,20 +332,37 @@ def test_each_member_counts_new_leaders_and_nothing_else() -> None:
     run(scenario)
 
 
-def test_a_leader_with_a_slow_disk_counts_its_late_heartbeats() -> None:
+def test_a_hanging_disk_delays_no_heartbeat_and_no_read() -> None:
     async def scenario() -> None:
         async with Cluster(3) as cluster:
             leader = await cluster.elect()
+            await until(lambda: leader.status.applied_index)
             disk = cluster.disks[leader.status.member_id]
-            before = leader.heartbeats_late
             disk.hangs = asyncio.Event()
             propose(leader, "x")
-            late = asyncio.get_running_loop().time() + LATE_SECONDS
-            await until(lambda: asyncio.get_running_loop().time() > late)
+            await asyncio.sleep(LATE_SECONDS)
+            answers = []
+            leader.read_index(answers.append)
+            await until(lambda: answers)
             disk.hangs.set()
-            await until(lambda: leader.heartbeats_late == before + 2, "one late heartbeat to each of the two others")
+            assert (answers, leader.is_leader, leader.heartbeats_late) == ([None], True, 0)
 
-    run(scenario)
+    in_simulated_time(scenario())
+
+
+def test_an_error_during_a_hanging_save_stops_the_node() -> None:
+    async def scenario() -> None:
+        async with Cluster(3) as cluster:
+            leader = await cluster.elect()
+            await until(lambda: leader.status.applied_index)
+            leader.run_ahead(1 << 20)
+            cluster.disks[leader.status.member_id].hangs = asyncio.Event()
+            cluster.ledgers[leader.status.member_id].apply = lambda commands, position: 1 // 0
+            propose(leader, "x")
+            await until(lambda: leader.stopping)
+
+    with pytest.raises(ZeroDivisionError):
+        in_simulated_time(scenario())
 
 
 def test_a_too_large_command_is_refused() -> None:
@@ -377,11 +394,11 @@ def test_too_many_reads_do_not_block_a_leader_without_a_majority(
             leader = await cluster.elect()
             process = leader._process_one_ready
 
-            async def counted() -> None:
+            def counted() -> None:
                 nonlocal readies
                 readies += 1
                 assert readies < 1000
-                await process()
+                process()
 
             async def next_round() -> None:
                 before = readies
@@ -412,6 +429,8 @@ def test_a_commit_index_is_sent_with_the_next_entries_or_alone_after_a_delay() -
     delays: list[float] = []
 
     def call_later(seconds: float, action: Callable[[], None]) -> Timer:
+        if not seconds:  # a turn during a save
+            return asyncio.get_running_loop().call_soon(action)
         delays.append(seconds / ANNOUNCE_SECONDS)
         timers.append(Timer(action))
         return timers[-1]
@@ -686,12 +705,10 @@ def test_a_read_goes_to_a_new_leader_without_a_pause() -> None:
 
 def test_late_heartbeats_add_up() -> None:
     async def scenario() -> None:
-        async with Cluster(3) as cluster:
+        async with Cluster(3, tick=LATE_SECONDS) as cluster:
             leader = await cluster.elect()
-            for disk in cluster.disks.values():
-                disk.seconds = LATE_SECONDS
-            propose(leader, "x")
-            await until(lambda: leader.heartbeats_late >= 4)
+            await until(lambda: leader.heartbeats_late == 2, "one late heartbeat to each of the two others")
+            await until(lambda: leader.heartbeats_late == 4)
 
     in_simulated_time(scenario())
 

@@ -6,7 +6,7 @@ import pytest
 
 from tests.faults.test_rolling_upgrade import metrics
 from tests.faults.test_small_volume import PER_MIB, count, rewrite
-from tests.jepsen.delays import replace_a_hanging_leader
+from tests.jepsen.delays import write_beside_a_hanging_leader
 from tests.support.cluster import Cluster, eventually
 from tests.support.v3 import call
 
@@ -100,6 +100,6 @@ def test_a_member_exits_and_spares_a_directory_that_an_operator_has_put_in_place
         assert content(place) == expected
 
 
-def test_a_leader_whose_disk_hangs_is_replaced():
-    """The scenario ends with a write to the successor, while the disk still hangs."""
-    assert replace_a_hanging_leader(keys=1000) > 0
+def test_writes_continue_while_the_disk_of_the_leader_hangs():
+    """The scenario ends with a write to a follower, while the disk still hangs."""
+    assert write_beside_a_hanging_leader(keys=1000) > 0

@@ -7,6 +7,7 @@ import socket
 
 import pytest
 
+from cluster.disk import slow_disk_plan
 from etcdpy.base.protocol.methods import LEASE_KEEP_ALIVE, RANGE_STREAM, WATCH
 from etcdpy.server.member import client_stop, stop_deadline
 from etcdpy.server.v3.grpc import codec
@@ -47,8 +48,10 @@ class Stop:
         return reader, writer
 
     def hold_work(self):
-        """The member takes proposals, but works on them only after a call of the result."""
+        """The member takes proposals, but applies them only after a call of the result."""
         goes_on = asyncio.Event()
+        self.patch(slow_disk_plan, "MAX_BACKLOG_BYTES", 0)
+        self.node.run_ahead(0)
         self.node.between_saves(goes_on.wait)
         return goes_on.set
 

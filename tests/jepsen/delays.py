@@ -55,7 +55,7 @@ def measure(*, slow_links: bool) -> Iterator[tuple[str, Verdict]]:
     for role, limit in (("leader", 4), ("follower", 1)):
         renewals = partial(renewals_beside_a_hanging_disk, role, ttl=3, count=60)
         yield f"renewals at a {role} whose disk hangs", judge(renewals, limit)
-    yield "a new leader after a disk hangs", judge(lambda: [replace_a_hanging_leader(keys=100_000)], limit=7)
+    yield "a write while the leader's disk hangs", judge(lambda: [write_beside_a_hanging_leader(keys=100_000)], limit=7)
     for role in ("leader", "follower"):
         yield f"the stop of a {role} beside a stalled upload", judge(partial(_stop, role), DOCKERS_SECONDS)
     yield "the median lag of a backup at 1,000 writes/s", judge(_backup_lag, limit=1)
@@ -138,8 +138,8 @@ def renewals_beside_a_hanging_disk(role: str, ttl: int, count: int) -> list[floa
 # A leader whose disk hangs
 
 
-def replace_a_hanging_leader(keys: int) -> float:
-    """Forty clients delete all keys, so the members expect much work. Returns the seconds until another one leads."""
+def write_beside_a_hanging_leader(keys: int) -> float:
+    """Forty clients delete all keys, so the members expect much work. Returns the seconds until a write succeeds."""
     with Cluster(start=False) as cluster, ExitStack() as stack:
         hanging_disk.prepare(cluster)
         cluster.start()
@@ -159,10 +159,8 @@ def replace_a_hanging_leader(keys: int) -> float:
                 connection.request("POST", "/v3/kv/deleterange", '{"key": "aw==", "range_end": "bA=="}')
             leader.resume()
             begun = time.monotonic()
-            successor = eventually(lambda: next((one for one in others if one.leads()), None), "new leader")
-            seconds = time.monotonic() - begun
-            call(successor, "kv/put", {"key": "a"})
-    return seconds
+            call(others[0], "kv/put", {"key": "a"})
+            return time.monotonic() - begun
 
 
 # A stop

@@ -16,7 +16,7 @@ CHECKPOINT_EDITS = [
         "checkpoints_interrupt_saves",
         "a checkpoint begins its log file during a save, whose entries stay in the old one",
         "cluster.disk.disk_executor:DiskExecutor._checkpoint",
-        "self._between_saves(partial(storage.mark, snapshot, restart=True))",
+        "self._between_saves(snapshot.index, partial(storage.mark, snapshot, restart=True))",
         "storage.mark(snapshot, restart=True)",
     ),
     Edit(

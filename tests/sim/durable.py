@@ -17,7 +17,7 @@ from tests.support.disk import SimDisk
 
 class DurableLog:
     """`terms` has the term of each entry after `base`. `base_term` is the term at `base`, or 0 if it is unknown.
-    `unbacked` is the mark of an installed snapshot that is not durable.
+    `unbacked` is the mark of an installed snapshot that is not durable. `early_mark` is a mark beyond the log.
     """
 
     def __init__(self, disk: SimDisk, wal_dir: str, snap_dir: str) -> None:
@@ -34,6 +34,7 @@ class DurableLog:
         self.last = 0
         self.terms: dict[int, int] = {}
         self.unbacked: Mark | None = None
+        self.early_mark: Mark | None = None
         self._version = -1
         self._segments: list[SegmentName] = []
         self._at = -1
@@ -122,6 +123,8 @@ class DurableLog:
         path = os.path.join(self._snap_dir, str(SnapshotName(mark.index, mark.term)))
         if mark.installed and not self._disk.is_durable(path):
             self.unbacked = mark
+        if not mark.installed and self.base < self.last < mark.index:
+            self.early_mark = mark
         if mark.installed or self.base == self.last < mark.index:  # the first file may be that of a checkpoint
             self.terms.clear()
             self.base = self.last = mark.index

@@ -285,7 +285,7 @@ EDITS = [
     Edit(
         "proposals_outlive_their_term",
         "a forwarded proposal enters the log of a later term (etcd raft 8608063)",
-        "cluster.node:ClusterNode._step_forwarded",
+        "cluster.forwarded:ForwardedProposals.propose",
         "prefix_of(entry.data) != self._raw.term",
         "False",
         seeds=200,
@@ -343,10 +343,10 @@ EDITS = [
     ),
     Edit(
         "reads_overtake_applying",
-        "a read that is answered during a save doesn't wait until its index is applied",
+        "a read that has just been confirmed doesn't wait until its index is applied",
         "cluster.node:ClusterNode._process_one_ready",
-        "self._call_later(0, self._answer_reads)",
-        "self._call_later(0, partial(self._reads.answer, 1 << 62))",
+        "self._reads.answer(self._applier.applied_index)",
+        "self._reads.answer(1 << 62)",
     ),
     Edit(
         "followers_answer_reads_themselves",
@@ -526,7 +526,7 @@ EDITS = [
         "snapshots_forget_the_version",
         "a snapshot lacks the cluster's version",
         "cluster.applier:Applier.header",
-        "[self._version.pack()]",
+        "[self._version.pack() + tag]",
         "[]",
     ),
     Edit(
@@ -596,7 +596,7 @@ EDITS = [
     Edit(
         "new_log_files_have_an_old_hard_state",
         "a new log file begins with an old hard state (etcd b9bf957c6)",
-        "cluster.storage.wal.wal:WAL.write",
+        "cluster.storage.wal.wal:WAL._move_past",
         "self._next_index, self._hard_state = batch.next_index, batch.hard_state",
         "self._next_index = batch.next_index",
     ),
@@ -622,7 +622,7 @@ EDITS = [
     Edit(
         "saves_are_not_awaited",
         "votes and acknowledgements don't wait for the disk (etcd 14140)",
-        "cluster.ready:process_ready",
+        "cluster.ready:_after_save",
         "    await saving\n    if ready.persisted_messages:",
         "    transport.send(ready.persisted_messages)\n    await saving\n    if False:",
     ),
@@ -661,7 +661,7 @@ EDITS = [
     Edit(
         "the_time_of_leaders_is_ignored",
         "followers ignore the leader's time (etcd 9768)",
-        "cluster.node:ClusterNode._step",
+        "cluster.envelopes:Envelopes.deliver",
         "self._clock.set_by_leader(message.stamp_ns, message.term)",
         "pass",
     ),

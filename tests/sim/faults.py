@@ -233,6 +233,35 @@ class Faults:
         if member := self._running(random):
             member.disk_delay_ns = random.choice((10, 100))
             self._world.after(2 * SECOND, "disk", None, setattr, member, "disk_delay_ns", 1)
+            self._maybe_cut_power(member, 2 * SECOND, random)
+
+    def _frozen_disk(self, random: Random) -> None:
+        """Often, something that needs this disk happens during the freeze."""
+        if member := (self._leader if random.random() < 0.5 else self._running)(random):
+            self._freeze(member, random.choice((300, 1500, 4000)) * MILLISECOND, random)
+            if random.random() < 0.5:
+                meanwhile = random.choice((self._transfer, self._add_learner, self._remove, self._isolate_leader))
+                meanwhile(random)
+
+    def _all_disks_frozen(self, random: Random) -> None:
+        duration = random.choice((300, 2500)) * MILLISECOND
+        for member in self._world.running():
+            self._freeze(member, duration, random)
+
+    def _freeze(self, member: SimMember, duration: int, random: Random) -> None:
+        member.frozen_until = self._world.now + duration
+        self._world.trace(f"the disk of {member} is frozen until {member.frozen_until}")
+        self._maybe_cut_power(member, duration, random)
+
+    def _maybe_cut_power(self, member: SimMember, delay: int, random: Random) -> None:
+        """Just before the disk recovers, or while it saves its backlog."""
+
+        def cut() -> None:
+            if member.state == RUNNING and self._world.healing_since is None:
+                self._stop(member, random, power=True)
+
+        if random.random() < 0.5:
+            self._world.after(delay + random.choice((-1, random.randrange(10 * MILLISECOND))), "fault", None, cut)
 
     def _bit_rot(self, random: Random) -> None:
         """Damages a disk while its machine is off, but only if the cluster can lose a member."""

@@ -27,7 +27,6 @@ from cluster.storage.directory_file import Directory, directory_path, write_dire
 from cluster.storage.durable import OpenedStorage, StorageConfig, open_storage
 from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
 from cluster.storage.snapshot_format import CorruptSnapshot
-from cluster.storage.syncer import InlineSyncer
 from cluster.transport.introduction import DataCheck
 from cluster.transport.transport import TransportListener
 from etcdpy.server.member.ticks import add_corruption_checks, add_regular_work
@@ -43,7 +42,8 @@ from tests.support.disk import PowerCut, SimDisk
 
 from .clock import MemberClock
 from .durable import DurableLog
-from .releases import NEW, OLD, since
+from .releases import NEW, OLD, as_old_release, since
+from .syncer import SimSyncer
 from .watched import (
     WatchedApplier,
     WatchedClock,
@@ -61,6 +61,7 @@ WAL_DIR, SNAP_DIR = "/member/wal", "/member/snap"
 MILLISECOND = 1_000_000
 SECOND = 1000 * MILLISECOND
 DIAL_TICKS = 10
+BATCH_CHANCE = 0.2
 DISK_FULL_PAUSE_NS = 100 * MILLISECOND
 
 RUNNING, DOWN, REMOVED, LOST = "running", "down", "removed", "lost"
@@ -135,6 +136,8 @@ class SimTransport:
         if member is None:
             return
         for message in messages:
+            if member.program == OLD:
+                message = as_old_release(message)
             member.world.watch.sending(member, message)
             if message.to in self.peers:
                 member.world.network.send(member, message)
@@ -176,7 +179,8 @@ class SimMember:
         self.durable = DurableLog(self.disk, WAL_DIR, SNAP_DIR)
         self.state = DOWN
         self.life = 0
-        self.paused_until = 0
+        self.paused_until = self.frozen_until = 0
+        self._is_in_turn = False
         self.rotten = self.disk_is_read = self.has_lost_data = False
         self._create: Callable[[], None]
         self.last_handed: Sequence[Entry] = ()
@@ -298,7 +302,7 @@ class SimMember:
             self.disk,
             WAL_DIR,
             SNAP_DIR,
-            InlineSyncer(),
+            SimSyncer(self),
             DiskFullPause,
             StorageConfig(plan.segment_bytes, 2, 3, plan.catch_up_entries, memory_bytes=plan.log_memory_bytes),
             hopeful=hopeful,
@@ -392,6 +396,7 @@ class SimMember:
         if self.state != RUNNING:
             return
         self.state = DOWN
+        self.frozen_until = 0
         self.transport.cut()
         work, self._work = self._work, None
         if work is not None:
@@ -405,38 +410,53 @@ class SimMember:
     def is_leader(self) -> bool:
         return self.state == RUNNING and self.raw.role == Role.LEADER
 
+    @property
+    def is_frozen(self) -> bool:
+        return self.frozen_until > self.world.now
+
     def wake(self) -> None:
-        """Starts the work, if there is none. During a save, new inputs wait."""
-        if self.state == RUNNING and self._work is None:
+        """Starts the work, or runs a turn during its save. Some inputs wait for the next turn, to form a batch."""
+        if self.state != RUNNING or self._is_in_turn:
+            return
+        if self._work is None:
             self._work = self.node.work()
             self._drive()
+        elif self.is_frozen or self.random.random() > BATCH_CHANCE:
+            self._run(self.node.turn)
 
     def _drive(self) -> None:
-        """Runs the work up to its next await, or to its end."""
-        work = self._work
-        assert work is not None
+        self._run(self._work_until_await)
+
+    def _work_until_await(self) -> None:
+        wait = self._work.send(None)
+        delay = self.world.disk_delay(self) if wait is None else wait
+        self.world.after(delay, "disk", self, self._resume, self.life)
+
+    def _run(self, step: Callable[[], None]) -> None:
+        self._is_in_turn = True
         try:
-            wait = work.send(None)
+            step()
         except StopIteration:
             self._work = None
         except PowerCut:
-            self._work = None
             self.world.trace(f"{self} loses power in its work")
             self.world.crashed(self, power=True)
             return
         except (StorageFailed, DiskFull, DataCorrupt) as failure:
-            self._work = None
             self._exit(failure)
             return
-        else:
-            delay = self.world.disk_delay(self) if wait is None else wait
-            self.world.after(delay, "disk", self, self._resume, self.life)
+        finally:
+            self._is_in_turn = False
         self.world.watch.after_step(self)
         if self.replica.removed:
             self.world.after(1, "removed", self, self._stop_removed, self.life)
 
     def _resume(self, life: int) -> None:
-        if self.life == life and self._work is not None:
+        if self.life != life or self._work is None:
+            return
+        if self.is_frozen:
+            self.world.after(self.frozen_until - self.world.now, "disk", self, self._resume, life)
+        else:
             self._drive()
 
     def _call_later(self, seconds: float, action: Callable[[], None]) -> _Later:
@@ -452,7 +472,7 @@ class SimMember:
 
     def receive(self, message: Message) -> None:
         self.world.watch.receiving(self, message)
-        self.replica.receive(message)
+        self.replica.receive(as_old_release(message) if self.program == OLD else message)
         self.wake()
 
     def tick(self) -> None:
@@ -501,7 +521,8 @@ class SimMember:
         await _later()
 
     def _create_task(self, task: Coroutine[Any, Any, None]) -> Any:
-        self.world.after(self.world.disk_delay(self), "snapshot", self, self._drive_task, task, self.life)
+        delay = max(self.world.disk_delay(self), (self.frozen_until - self.world.now) // 4)
+        self.world.after(delay, "snapshot", self, self._drive_task, task, self.life)
         return task
 
     def _drive_task(self, task: Coroutine[Any, Any, None], life: int) -> None:

@@ -25,6 +25,8 @@ from .checkpoint_edits import CHECKPOINT_EDITS
 from .editing import edited, find, replaced
 from .edits import EDITS, Edit
 from .hash_edits import HASH_EDITS
+from .slow_disk_edits import SLOW_DISK_EDITS
+from .syncer import SimSyncer
 from .v3_edits import V3_EDITS
 
 Put = Callable[[Any, str, Any], None]
@@ -158,9 +160,17 @@ def leader_counts_unsaved(put: Put) -> None:
     put(raft.Raft, "append", append_and_count)
 
 
-@_mutant("committed entries are applied before they are on the member's disk (etcd 14370)")
+@_mutant("entries are applied before a majority has them on disk (etcd 14370)")
 def applies_unsaved(put: Put) -> None:
-    put(log.Log, "stable_index", property(lambda self: self.last_index))
+    def hand_out(self: Any, max_bytes: int, *restrictions: Any) -> Any:
+        entries = self.entries(self.applying + 1, self.last_index + 1, max_bytes)
+        if self.applying >= self.stable_index or any(entry.type for entry in entries):
+            return usual(self, max_bytes, *restrictions)
+        self.applying += len(entries)
+        return entries
+
+    usual = log.Log.hand_out_committed
+    put(log.Log, "hand_out_committed", hand_out)
 
 
 @_mutant("the commit index decreases (etcd raft 8ecce32)")
@@ -170,15 +180,11 @@ def commit_goes_back(put: Put) -> None:
 
 @_mutant("a follower acknowledges entries before it has saved them (thesis, 10.2.1)")
 def acknowledges_before_the_save(put: Put) -> None:
-    async def process(what: Any, disk: Any, transport: Any, machine: Any) -> None:
-        transport.send(what.messages + what.persisted_messages)
-        saved = disk.save(what.hard_state, what.entries, what.snapshot, must_sync=what.must_sync)
-        machine.apply(what.committed_entries)
-        await saved
-        machine.restore(what.snapshot)
+    def process(what: Any, *ports: Any) -> Any:
+        early = what._replace(messages=what.messages + what.persisted_messages, persisted_messages=())
+        return ready.process_ready(early, *ports)
 
     put(node, "process_ready", process)
-    put(ready, "process_ready", process)
 
 
 @_mutant("the number of unacknowledged messages never decreases (etcd raft a370b6f)")
@@ -298,7 +304,7 @@ def snapshot_without_history(put: Put) -> None:
 @_mutant("the log is never synced (etcd 14140)")
 def log_is_not_synced(put: Put) -> None:
     put(segment.SegmentFile, "sync", lambda self, offset=0: None)
-    put(wal.WAL, "sync", lambda self: self.synced(None))
+    put(SimSyncer, "_sync", lambda self, file, write: None)
 
 
 @_mutant("a new log file gets its final name before it is synced (etcd 53792ccbd)", seeds=100)
@@ -404,5 +410,6 @@ def deleted_history_gives_no_error(put: Put) -> None:
 
 
 MUTANTS.extend(
-    Mutant(edit.name, edit.bug, edit, edit.seeds) for edit in [*EDITS, *V3_EDITS, *HASH_EDITS, *CHECKPOINT_EDITS]
+    Mutant(edit.name, edit.bug, edit, edit.seeds)
+    for edit in [*EDITS, *V3_EDITS, *HASH_EDITS, *CHECKPOINT_EDITS, *SLOW_DISK_EDITS]
 )

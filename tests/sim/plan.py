@@ -65,6 +65,8 @@ FAULTS = {
     "checkpoint": 6,
     "small_volume": 2,
     "rot_while_running": 1,
+    "frozen_disk": 6,
+    "all_disks_frozen": 1,
 }
 
 
@@ -115,6 +117,7 @@ class Plan:
             auto_compaction_retention=(20, 0.0),
             corrupt_check_time=random.choice((0.2, 0.2, 2.0)),
         )
+        self.max_unsaved_bytes = random.choice((2_000, 20_000, 1 << 20))
         self.faults = _schedule(Random(f"{seed}/faults"), steps, loses_data=seed % DATA_LOSS_EVERY == 0)
 
     @property

@@ -91,6 +91,15 @@ class WatchedRawNode(RawNode):
         super().advance(ready, applied)
         self._watch.moved(self._member, self._raft, role)
 
+    def saved(self, ready: Ready) -> None:
+        role = self._raft.role
+        super().saved(ready)
+        self._watch.moved(self._member, self._raft, role)
+
+    def run_ahead(self, max_unsaved_bytes: int) -> None:
+        super().run_ahead(min(max_unsaved_bytes, self._member.world.plan.max_unsaved_bytes))
+        self._watch.moved(self._member, self._raft, self._raft.role)
+
 
 class WatchedStateMachine(StateMachine):
     def __init__(self, member: SimMember, store: Store) -> None:
@@ -148,6 +157,9 @@ class WatchedNode(ClusterNode):
     def __init__(self, member: SimMember, *args: Any, **parts: Any) -> None:
         super().__init__(*args, **parts)
         self._member = member
+
+    def _schedule_turn(self) -> None:
+        """`SimMember.wake` runs the turns during a save."""
 
     def propose_as_leader(self, command: Any, done: Any) -> None:
         if isinstance(command, LeaseExpire):

@@ -10,7 +10,7 @@ from typing import Any, NoReturn
 from unittest.mock import AsyncMock
 
 from cluster.calls import Calls
-from cluster.disk.disk_status import DiskStatus
+from cluster.disk.disk_status import DiskLag, DiskStatus
 from cluster.errors import RequestTimeout
 from cluster.members.membership import Member, Membership, MembershipError
 from cluster.node import NodeStatus
@@ -55,8 +55,12 @@ class FakeNode:
         self.failure: Exception | None = None
         self.held: list[Callable[[], None]] | None = None
         self.calls = Calls(member.id, None, lambda: 0.0, 0)
-        self.disk, self.last_index = DiskStatus(), 0
-        self.can_call, self.newest_lead, self.request_timeout, self.postponements = True, member.id, 7.0, 0
+        self.disk, self.lag, self.last_index = DiskStatus(), DiskLag(), 0
+        self.can_call, self.request_timeout, self.postponements = True, 7.0, 0
+
+    @property
+    def lead(self) -> int:
+        return self.status.lead
 
     @property
     def is_leader(self) -> bool:

@@ -18,8 +18,9 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 _FS_IOC_SHUTDOWN = 0x8004587D
+_FIFREEZE, _FITHAW = 0xC0045877, 0xC0045878
 _BUSY_SECONDS = 10.0
-_GUARD = 'cat; exec 2>/dev/null; umount -l "$0"; rmdir "$0" "${0%/*}"'
+_GUARD = 'cat; exec 2>/dev/null; mountpoint -q "$0" && fsfreeze -u "$0"; umount -l "$0"; rmdir "$0" "${0%/*}"'
 """Waits until this process ends, in whatever way, and removes what it has left: the mount and the empty folders."""
 
 
@@ -51,9 +52,22 @@ class LoopDisk:
         _run("mount", "-o", "loop,commit=300", str(self._image), str(self.mount_point))
 
     def cut(self, how: Cut) -> None:
+        self._control(_FS_IOC_SHUTDOWN, how)
+
+    @contextmanager
+    def frozen(self) -> Iterator[None]:
+        """Blocks all writes, as `fsfreeze` does before a volume snapshot."""
+        self._control(_FIFREEZE)
+        try:
+            yield
+        finally:
+            self._control(_FITHAW)
+
+    def _control(self, request: int, argument: int = 0) -> None:
+        assert self.mount_point.is_mount(), "the request would reach the machine's own file system"
         root = os.open(self.mount_point, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            fcntl.ioctl(root, _FS_IOC_SHUTDOWN, struct.pack("I", how))
+            fcntl.ioctl(root, request, struct.pack("I", argument))
         finally:
             os.close(root)
 

@@ -89,18 +89,21 @@ class SegmentFile:
             self._was_cut = self._was_cut or self._disk.size(self.handle) < self.allocated
         return not self._was_cut
 
-    def extend(self) -> None:
-        """Adds one step of space."""
+    def extend(self, steps: int = 1) -> None:
+        """Adds space. All steps share one fsync, so that a slow disk can catch up with a large backlog."""
         self.check_size()
-        with writing(self.path, self.allocated):
-            self._disk.pwrite(self.handle, _zeros(ROOM_STEP_BYTES), self.allocated)
+        end = self.allocated + steps * ROOM_STEP_BYTES
+        for offset in range(self.allocated, end, ROOM_STEP_BYTES):
+            with writing(self.path, offset):
+                self._disk.pwrite(self.handle, _zeros(ROOM_STEP_BYTES), offset)
         self.sync()
-        self.allocated += ROOM_STEP_BYTES
+        self.allocated = end
 
     def reserve(self, end: int) -> None:
         """Adds space until there is enough for a record with this end."""
-        while self.allocated < room_beyond(end):
-            self.extend()
+        missing = room_beyond(end) - self.allocated
+        if missing > 0:
+            self.extend(missing // ROOM_STEP_BYTES)
 
     # Called for each save. They don't use `writing()` and `syncing()`, which would take longer than the calls
     # themselves.

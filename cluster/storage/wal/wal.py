@@ -1,8 +1,7 @@
 """The write-ahead log: appends records to the files `<sequence>-<index>.wal` of a directory.
 
 `prepare` encodes a save without disk access, and `write` appends it with one write and one fsync. A `write` must end
-before the next `prepare`. `make_room` may run at the same time as `prepare`, or as a `write` without sync, but not as
-any other `write`.
+before the next `prepare`. `make_room` may run at the same time as `prepare`, but not as a `write`.
 
 Invariants: a batch is on disk when `write(sync=True)` returns. A batch never spans two files. A file gets its name only
 when its first records are on disk. After a StorageFailed, the log is never written again.
@@ -15,8 +14,9 @@ from collections.abc import Sequence
 from typing import Final
 
 from cluster.process.logs import get_logger
-from cluster.storage.disk import UNLIMITED_BYTES, Disk, FileStatus, sync_failure, syncing, writing
+from cluster.storage.disk import UNLIMITED_BYTES, Disk, FileStatus, sync_failure, syncing, write_failure, writing
 from cluster.storage.failures import DiskFull, StorageFailed
+from cluster.storage.syncer import Write
 from cluster.storage.trash import Trash
 from cluster.storage.wal.record import (
     FORMAT_VERSION,
@@ -208,8 +208,8 @@ class WAL:
         return name, 0, chain, head
 
     def fits(self, batch: Batch) -> bool:
-        """Whether the batch fits into the prepared space of the current segment, so that `write` without sync is
-        fast."""
+        """Whether the batch fits into the prepared space of the current segment, so that a single `pwrite` appends
+        it."""
         return batch.new_segment is None and batch.end < self._current.allocated
 
     def write(self, batch: Batch, *, sync: bool = True) -> None:
@@ -230,6 +230,24 @@ class WAL:
         except StorageFailed as failure:
             self.failed = failure
             raise
+        self._move_past(batch)
+
+    def written(self, batch: Batch, write: Write, error: OSError | None) -> None:
+        """Takes the place of `write` if the caller has written a batch that `fits` to `handle`. Raises the same."""
+        self._check_usable()
+        if error is not None and write.has_failed:
+            failure = write_failure(error, self._current.path, batch.offset)
+            if isinstance(failure, StorageFailed):
+                self.failed = failure
+            else:
+                self.full = True
+            raise failure from error
+        self._unsynced = True
+        if write.must_sync:
+            self.synced(error)
+        self._move_past(batch)
+
+    def _move_past(self, batch: Batch) -> None:
         self._offset, self._chain = batch.end, batch.chain
         self._next_index, self._hard_state = batch.next_index, batch.hard_state
 
@@ -389,6 +407,24 @@ class WAL:
 
     def _path(self, name: SegmentName) -> str:
         return os.path.join(self.directory, str(name))
+
+
+class Append:
+    """A batch that `fits`, as a `cluster.storage.syncer.Flushable`."""
+
+    __slots__ = ("_batch", "_wal", "handle", "write")
+
+    def __init__(self, wal: WAL, batch: Batch, must_sync: bool) -> None:
+        self.handle = wal.handle
+        self._wal = wal
+        self._batch = batch
+        self.write = Write(batch.data, batch.offset, must_sync)
+
+    def sync(self) -> None:
+        self._wal.write(self._batch, sync=self.write.must_sync)
+
+    def synced(self, error: OSError | None) -> None:
+        self._wal.written(self._batch, self.write, error)
 
 
 def _encode_head(name: SegmentName, metadata: Metadata, chain: int, hard_state: HardState) -> tuple[bytes, int]:

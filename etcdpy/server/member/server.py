@@ -182,12 +182,14 @@ class Server:
         disk = MeasuredDisk(
             self._sources.log_synced, self._sources.snapshot_fsyncs.observe, fsync, self._sources.snapshot_saves.observe
         )
-        self._sources.log_bytes = lambda: disk.log_bytes_written
         if not fsync:
             syncer = WorkerThread(flusher=NoFlusher())
         else:
             syncer = WorkerThread(flusher=Flusher(self._sources.log_synced) if FDATASYNC_IS_DURABLE else None)
         files = assembly.open_files(disk, syncer, hopeful=hopeful)
+        storage = files.storage
+        self._sources.log_bytes = lambda: storage.appended_bytes
+        self._sources.durable_index = lambda: storage.last_index
         self.store = Store(config.v2_quirks, config.watch_history)
         self._state_machine = StateMachine(self.store)
         self._history_room = HistoryRoom(self._state_machine, config.quota_backend_bytes, memory_limit())

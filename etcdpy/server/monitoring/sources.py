@@ -40,6 +40,7 @@ class Sources:
         self.transfers = Transfers()
         self.is_compiled = False
         self.log_bytes: Callable[[], int] = int
+        self.durable_index: Callable[[], int] = int
         self.slow_applies: Callable[[], int] = int
         self.failed_writes: Callable[[], int] = int
         self.compared_at: Callable[[], float] = float
@@ -47,7 +48,7 @@ class Sources:
         self.disk_usage = DiskUsage(log_directory, snapshot_directory)
         self.event_loop = EventLoopLag(tick_seconds, time.monotonic)
         self.probes = PeerProbes()
-        self._slow_fsyncs = SlowWarning(log, "slow fdatasync: the disk delays all writes", EXPECTED_FSYNC_SECONDS)
+        self._slow_fsyncs = SlowWarning(log, "slow fdatasync: the disk may delay writes", EXPECTED_FSYNC_SECONDS)
 
     def log_synced(self, seconds: float) -> None:
         """Call this after each fsync of the log, in any thread. This module is compiled because of the `Flusher`."""

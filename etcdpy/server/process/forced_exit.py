@@ -1,4 +1,4 @@
-"""Ends a process whose stop hangs. That is as safe as a crash: all that a member has acknowledged is on its disk."""
+"""Ends a process whose stop hangs. That is as safe as a crash: every acknowledged write is durable on a majority."""
 
 from __future__ import annotations
 

@@ -81,7 +81,7 @@ class LeaseExpiry:
             self._round, self._cleared_ns, self._late_ticks = None, 0, {}
             self._outages, self._report_at_ns = Outages(node, self._election_ns), self._leader_since_ns
         self._store.keys.leases.leader_clock = node.now_ns if term else None
-        if not self._resumed_ns and node.newest_lead:
+        if not self._resumed_ns and node.lead:
             self._resumed_ns = node.now_ns()
         if term:
             self._count_tick()

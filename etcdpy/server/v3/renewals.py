@@ -132,7 +132,7 @@ class Renewals:
     # Batches
 
     def _target(self) -> int:
-        return self._node.newest_lead if self._node.can_call else self._member_id
+        return self._node.lead if self._node.can_call else self._member_id
 
     def _send(self) -> None:
         if self._under_way is not None or not self._waiting or not (to := self._target()):

@@ -71,6 +71,7 @@ PLANS = {
     "one command too few": (changed(DUE, applied_commands=9), None),
     "a long log": (changed(ROOMY, applied_bytes=MAX_LOG_BYTES), REGULAR),
     "one byte too few": (changed(ROOMY, applied_bytes=MAX_LOG_BYTES - 1), None),
+    "no snapshot while the disk stalls": (changed(DUE, pending_save_seconds=1), None),
     "no snapshot within an entry": (changed(DUE, is_within_entry=True), None),
     "the newest snapshot has this state": (changed(DUE, applied_index=5), None),
     "a snapshot during the replay": (changed(DUE, is_replaying=True), REGULAR),

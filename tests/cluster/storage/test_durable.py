@@ -110,7 +110,9 @@ def test_a_member_without_its_log_does_not_start_as_a_new_one() -> None:
 def test_a_save_with_sync_waits_for_one_fsync_and_a_commit_index_for_none() -> None:
     driver = grown(1)
     assert driver.save(HardState(1, 2, 1), [entry(2)]) == 1
-    assert driver.save(HardState(1, 2, 2), must_sync=False) == 0
+    driver.disk.log.clear()
+    driver.save(HardState(1, 2, 2), must_sync=False)
+    assert [line.split()[0] for line in driver.disk.log] == ["pwrite"]
     assert driver.save(must_sync=False) == 0
 
 
@@ -656,11 +658,11 @@ def test_the_files_are_closed_even_if_the_mark_of_the_last_snapshot_cannot_be_wr
     assert (write.called, driver.disk.open_handles) == (True, 0)
 
 
-def test_a_save_never_calls_fsync_in_the_thread_of_the_caller() -> None:
+def test_a_save_never_uses_the_disk_in_the_thread_of_the_caller() -> None:
     driver = DurableDriver()
     driver.disk.log.clear()
     saving = driver.storage.save(HardState(1), [entry(1)], None, must_sync=True)
-    assert [line.split()[0] for line in driver.disk.log] == ["pwrite"]
+    assert not driver.disk.log
     finish(saving)
 
 

@@ -22,20 +22,11 @@ def test_segments_after_the_first_are_measured_too(tmp_path: Path) -> None:
     (tmp_path / "wal").mkdir()
     log = WAL.create(disk, str(tmp_path / "wal"), Metadata(1, 2), next_index=1, segment_bytes=4096)
     for index in range(1, 40):
-        written, synced = disk.log_bytes_written, len(fsyncs)
+        synced = len(fsyncs)
         save(log, HardState(1, 1, index - 1), [Entry(1, index, 0, b"x" * 600)])
-        assert disk.log_bytes_written >= written + 600
         assert len(fsyncs) > synced
     log.close()
     assert len(list((tmp_path / "wal").iterdir())) > 3
-
-
-def test_the_space_that_is_prepared_for_records_does_not_count_as_written(tmp_path: Path) -> None:
-    disk = MeasuredDisk(Mock())
-    log = WAL.create(disk, str(tmp_path), Metadata(1, 2))
-    save(log, HardState(1, 1, 0), [Entry(1, 1, 0, b"x" * 600)])
-    log.close()
-    assert 600 < disk.log_bytes_written < 4096
 
 
 def test_snapshots_are_measured_apart_from_the_log(tmp_path: Path) -> None:
@@ -61,7 +52,7 @@ def test_a_file_that_gets_the_descriptor_of_a_closed_segment_is_not_measured(tmp
     disk.pwrite(snapshot, b"state", 0)
     disk.fdatasync(snapshot)
     disk.close(snapshot)
-    assert (disk.log_bytes_written, fsyncs) == (0, [])
+    assert fsyncs == []
 
 
 def test_an_old_segment_that_gets_the_descriptor_of_a_closed_one_is_not_measured(tmp_path: Path) -> None:

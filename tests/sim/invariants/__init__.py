@@ -36,6 +36,7 @@ from .quick_repair import QuickRepair
 from .quorum_heard import QuorumHeard
 from .read_index import ReadIndexNeverBehind
 from .reads_confirmed import ReadsConfirmed
+from .running_ahead import RunningAhead
 from .snapshots_in_order import SnapshotsInOrder
 from .state_machine_model import StateMachineModel
 from .state_machine_safety import StateMachineSafety
@@ -64,6 +65,7 @@ ALL: list[type[Any]] = [
     StateMachineSafety,
     NeverBack,
     PromisesKept,
+    RunningAhead,
     SnapshotsInOrder,
     Checkpoints,
     TransferEnds,

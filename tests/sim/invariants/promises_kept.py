@@ -47,12 +47,17 @@ class PromisesKept:
             self._fail(member, message, "it has already voted for another member in that term")
 
     def _acknowledged(self, member: Any, message: Message) -> None:
-        """A newer leader may have replaced the entries in the same `Ready`, as if just after their save."""
+        """A newer leader may have replaced the entries before or during their save, as if just after it."""
         durable, index = member.durable, message.index
         if index > durable.last and durable.terms.get(durable.last, 0) <= message.term:
             self._fail(member, message, f"its disk ends at {durable.last}")
         held = member.raw._raft.log.term(index)
-        if index > durable.base and held is not None and durable.terms.get(index) != held:
+        if (
+            index > durable.base
+            and held is not None
+            and member.raw.term == durable.hard_state.term == message.term
+            and durable.terms.get(index) != held
+        ):
             self._fail(
                 member, message, f"its disk has {index} of term {durable.terms.get(index)}, its memory of {held}"
             )

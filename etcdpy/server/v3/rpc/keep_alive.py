@@ -62,7 +62,7 @@ class KeepAlive:
 
     def renew_as_follower(self, id: int, call: Call, done: Callable[[Any], None]) -> None:
         node = self.service.cluster.node
-        if node.newest_lead == node.status.member_id:
+        if node.lead == node.status.member_id:
             done(None)
         else:
             self.renewals.renew(id, self.login_of(call), call.work.share, done)

@@ -108,8 +108,9 @@ def test_renewals_pass_bulk_puts_on_slow_links(version):
 def test_a_member_whose_disk_hangs_confirms_renewals(role):
     async def scenario(members, cluster):
         node = cluster.follower() if role == "follower" else members.leader
+        members.leader.run_ahead(1 << 20)
         async with members.hanging_disk(node):
-            assert await members.keep_alive(node, 8) < (0.01 if role == "follower" else 3)
+            assert await members.keep_alive(node, 8) < 0.01
 
     run(scenario)
 
