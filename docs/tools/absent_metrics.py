@@ -41,8 +41,7 @@ GROUPS = {
     "Another metric has the answer": (
         "`grpc_server_handled_total` counts the results of `MemberPromote` and of streams, by `grpc_method` and"
         " `grpc_code`. A message that can't be received ends its connection, which"
-        " `etcd_network_disconnected_peers_total` counts. Of a write to the WAL, only the fsync is measured, because"
-        " that waits for the disk.",
+        " `etcd_network_disconnected_peers_total` counts. A write to the WAL is measured together with its fsync.",
         """etcd_server_learner_promote_successes
         etcd_server_learner_promote_failures
         etcd_network_server_stream_failures_total

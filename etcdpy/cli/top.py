@@ -40,6 +40,7 @@ class Sample(NamedTuple):
     watchers: int
     expired: int
     timed: float = 0.0
+    has_slow_disk: bool = False
 
 
 class Row(NamedTuple):
@@ -65,43 +66,47 @@ def top(target: Target, once: bool, interval: float) -> None:
     tables = _tables(target, interval)
     if once or not sys.stdout.isatty():
         next(tables)  # a rate needs two samples
-        rows = next(tables)
+        rows, notes = next(tables)
         for line in [COLUMNS, *rows]:
             click.echo("\t".join(line))
+        for note in notes:
+            click.echo(note, err=True)
         return
     _show(tables)
 
 
-def _show(tables: Iterator[list[Row]]) -> None:
+def _show(tables: Iterator[tuple[list[Row], list[str]]]) -> None:
     from rich.live import Live
     from rich.table import Table
     from rich.text import Text
 
     with Live(screen=True, auto_refresh=False) as live:
-        for rows in tables:
-            table = Table(*COLUMNS, title="etcdpy", caption="Press Ctrl-C to stop")
+        for rows, notes in tables:
+            table = Table(*COLUMNS, title="etcdpy", caption=Text("\n".join([*notes, "Press Ctrl-C to stop"])))
             for row in rows:
                 style = "bold green" if row.role == "leader" else "red" if row.role == "down" else ""
                 table.add_row(*map(Text, row), style=style)  # in a plain string, `[fd00::1]` would be markup
             live.update(table, refresh=True)
 
 
-def _tables(target: Target, interval: float) -> Iterator[list[Row]]:
-    """Yields a table for each interval, until Ctrl-C."""
+def _tables(target: Target, interval: float) -> Iterator[tuple[list[Row], list[str]]]:
+    """Yields a table and its notes for each interval, until Ctrl-C."""
     before: dict[str, Sample] = {}
     cluster, places = Connection(target, "simple"), MemberUrls(target)
     try:
         while True:
             members = cluster.run(membership.listing(cluster.session)).members
             chosen = places.choose([(member["id"], member["clientURLs"]) for member in members])
-            rows = []
+            rows, notes = [], []
             for member, urls in zip(members, chosen, strict=True):
                 url = next(iter(urls), "")
                 sample = _look(target, url) if url else None
                 rows.append(_row(member["name"] or member["id"], url, before.get(url), sample))
                 if sample is not None:
                     before[url] = sample
-            yield rows
+                    if sample.has_slow_disk:
+                        notes.append(f"{rows[-1].name}: slow disk")
+            yield rows, notes
             time.sleep(interval)
     except KeyboardInterrupt:
         return
@@ -135,6 +140,7 @@ def _look(target: Target, url: str) -> Sample | None:
         store["watchers"] + int(metrics.total("etcd_debugging_mvcc_watcher_total")),
         store["expireCount"] + int(metrics.total("etcd_debugging_server_lease_expired_total")),
         v2_requests + metrics.total(f"{V3_LATENCY}_count", v3_methods),
+        bool(metrics.total("etcdpy_disk_slow")),
     )
 
 

@@ -144,6 +144,24 @@ groups:
             Cluster "{{ $labels.job }}": 1 of 100 fsyncs on {{ $labels.instance }} takes longer than
             {{ $value | humanizeDuration }}.
 
+      - alert: etcdpyDiskSlow
+        expr: etcdpy_disk_slow{job=~".*etcd.*"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A member's disk is constantly slow.
+          description: 'Cluster "{{ $labels.job }}": every fsync on {{ $labels.instance }} takes longer than 20 ms.'
+
+      - alert: etcdpyDiskStalled
+        expr: etcdpy_disk_pending_save_seconds{job=~".*etcd.*"} > 5
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: A member's disk has stopped responding.
+          description: 'Cluster "{{ $labels.job }}": a write on {{ $labels.instance }} has been pending for {{ $value | humanizeDuration }}.'
+
       - alert: etcdDatabaseQuotaLowSpace
         expr: >-
           last_over_time(etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"}[5m])

@@ -76,7 +76,7 @@ def test_a_disk_that_is_slow_and_then_hangs():
             assert "etcdHighFsyncDurations" in prometheus.firing("warning") & prometheus.firing("critical")
             member.put("/a", ttl="2")
             with hanging_disk.hanging(cluster, member):
-                prometheus.expect("etcdpyExpiryLate")
+                prometheus.expect("etcdpyExpiryLate", "etcdpyDiskSlow", "etcdpyDiskStalled")
 
 
 def test_leaders_that_change_and_a_follower_that_stalls():

@@ -123,6 +123,8 @@ CASES = [
     ),
     Case("etcdpyCertificateExpires", gauge("etcdpy_certificate_expiry_timestamp_seconds", "1000000x60", ',file="a"')),
     Case("etcdpyFollowerBehind", gauge("etcdpy_follower_lag_entries", "6000x60", ',member="b"')),
+    Case("etcdpyDiskSlow", gauge("etcdpy_disk_slow", "1x60")),
+    Case("etcdpyDiskStalled", gauge("etcdpy_disk_pending_save_seconds", "6+60x60"), "critical"),
     Case("etcdpyExpiryLate", gauge("etcdpy_expiry_lag_seconds", "11x60")),
     Case("etcdpyMemberBusy", gauge("etcdpy_event_loop_lag_seconds", "0.6x60")),
     Case("etcdpyClocksDiffer", gauge("etcdpy_clock_difference_seconds", "-2x60", ',member="b"')),

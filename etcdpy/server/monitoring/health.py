@@ -1,7 +1,8 @@
 """`/health`, `/livez` and `/readyz` (etcd 3.4: api/etcdhttp/metrics.go, etcd 3.7: api/etcdhttp/health.go).
 
 For `/health`, a member is healthy if a linearizable read succeeds in time, which needs a leader and a
-majority. `/livez` says whether the process should be restarted, and `/readyz` whether it can serve clients. They run
+majority, and if commits have not stalled.
+`/livez` says whether the process should be restarted, and `/readyz` whether it can serve clients. They run
 several checks, each of which also has its own path, such as `/readyz/linearizable_read`.
 """
 
@@ -113,6 +114,8 @@ class Health(Collector):
     async def _read_from_majority(self) -> str:
         if not self._cluster.node.status.lead:
             return "etcdserver: no leader"
+        if self._cluster.node.lag.are_commits_stalled:  # reads need no disk, so they would hide it
+            return "commits have stalled: a majority of the members has not saved the latest writes"
         try:
             async with asyncio.timeout(HEALTH_SECONDS):
                 await self._check()

@@ -29,6 +29,7 @@ class MemberMetrics(Collector):
         yield from self._of_raft()
         yield from self._of_versions()
         yield from self._of_disk()
+        yield from self._of_disk_lag()
         yield from self._of_process()
         yield from self._of_corruption_checks()
 
@@ -138,6 +139,25 @@ class MemberMetrics(Collector):
         )
         yield CounterMetricFamily("etcdpy_damaged_files", "Data files found corrupt or deleted.", files.damages)
         yield CounterMetricFamily("etcdpy_checkpoints", "Snapshots that have replaced all older files.", files.made)
+
+    def _of_disk_lag(self) -> Iterator[Family]:
+        lag = self._cluster.node.lag
+        yield GaugeMetricFamily(
+            "etcdpy_disk_slow",
+            "1 if the log's fsyncs keep taking over 20 ms, or a write to the log has stalled.",
+            int(lag.is_slow or lag.is_stalled),
+        )
+        yield GaugeMetricFamily(
+            "etcdpy_disk_pending_save_seconds", "Age of the unfinished write to the log, or 0.", lag.pending_seconds
+        )
+        yield GaugeMetricFamily(
+            "etcdpy_disk_unsaved_bytes", "Size of the entries that wait for this member's disk.", lag.unsaved_bytes
+        )
+        yield GaugeMetricFamily(
+            "etcdpy_durable_index",
+            "The Raft index of the last entry on this member's disk.",
+            self._sources.durable_index(),
+        )
 
     def _of_process(self) -> Iterator[Family]:
         for way, count in (("received", TRAFFIC.received_bytes), ("sent", TRAFFIC.sent_bytes)):

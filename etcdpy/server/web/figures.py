@@ -74,6 +74,8 @@ class Figures:
             "reads": self._durations(reads=True),
             "writes": self._durations(reads=False),
             "fsyncs": self._sources.fsyncs.cumulative(),
+            "slowDisk": node.lag.is_slow or node.lag.is_stalled,
+            "commitsStalled": node.lag.are_commits_stalled,
             "bytes": self._quota.used_bytes(),
             "quota": self._quota.limit_bytes,
             "index": store.index,

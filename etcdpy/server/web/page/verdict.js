@@ -10,6 +10,10 @@ export function verdict({ members, alarms, isLost }) {
   const voters = members.filter((member) => !member.isLearner);
   const healthy = voters.filter((member) => member.healthy).length;
   const majority = Math.floor(voters.length / 2) + 1;
+  const slow = members.filter((member) => member.slowDisk).map((member) => member.name).join(", ");
+  if (slow && members.some((member) => member.role === "leader" && member.commitsStalled)) {
+    return { level: "bad", title: "Writes have stalled", detail: `They wait for the disks of ${slow}.` };
+  }
   if (!members.some((member) => member.role === "leader") || healthy < majority) {
     return { level: "bad", title: "No leader", detail: "Nothing can be written until a majority of the members is back." };
   }
@@ -21,6 +25,7 @@ export function verdict({ members, alarms, isLost }) {
     const hope = spare ? `and can lose ${spare} more` : "but can't lose another member";
     return { level: "warning", title: `${ill.join(", ")}: not healthy`, detail: `The cluster works, ${hope}.` };
   }
+  if (slow) return { level: "warning", title: `${slow}: slow disk`, detail: "Writes stay fast only while a majority of the members has fast disks." };
   if (isAlmostFull({ members })) return { level: "warning", title: "The store is almost full", detail: "Soon, it will refuse writes." };
   return { level: "good", title: "All is well", detail: spare ? `The cluster keeps working if ${plural(spare, "member fails", "members fail")}.` : "" };
 }
