@@ -148,7 +148,9 @@ def test_registered_programs(cluster: Cluster) -> None:
 def test_the_registry_in_python(cluster: Cluster) -> None:
     with reserved_ports(1) as (port,):
         code = on_free_ports(examples("docs/services/programs.md", "python", chapter="Python"), cluster)
-        run_python(code.replace("8000", str(port)))["etcd"].close()
+        names = run_python(code.replace("8000", str(port)))
+    with names["etcd"], names["server"] as server:
+        server.shutdown()
 
 
 @pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))

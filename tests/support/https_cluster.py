@@ -60,6 +60,10 @@ def change(member: MemberProcess, **settings: Any) -> None:
     member.config = dataclasses.replace(member.config, **settings)
 
 
+TIMING = {"heartbeat_interval_ms": 100, "election_timeout_ms": 1000}
+"""The server's defaults. All members share one event loop, where faster heartbeats compete with their TLS handshakes on
+a busy machine."""
+
 Scenario = Callable[[Cluster], Awaitable[None]]
 
 
@@ -70,7 +74,7 @@ def run_prepared(
 
     async def all_of_it() -> None:
         async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=DEADLINE_SECONDS)) as session:
-            cluster = Cluster(directory, session, size, {})
+            cluster = Cluster(directory, session, size, TIMING)
             for member in cluster.members:
                 prepare(member)
             try:

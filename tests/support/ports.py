@@ -9,8 +9,9 @@ import socket
 
 _WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 _WORKERS = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
-_OWN = range(10_000 + _WORKER, 22_000, _WORKERS)
-"""Each process of pytest has its own. They are below the kernel's ephemeral ports, so no connection takes one."""
+_OWN = range(12_400 + _WORKER, 22_000, _WORKERS)
+"""Each process of pytest has its own. They are below the kernel's ephemeral ports, so no connection takes one,
+and between those of the Procfile, so `make run` can start at any time."""
 _PORTS = itertools.cycle(random.sample(_OWN, len(_OWN)))
 _BLOCK = 20
 _OWN_BLOCKS = range(23_000 + _BLOCK * _WORKER, 32_000, _BLOCK * _WORKERS)

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.base.compiled import directory, is_fresh
+from etcdpy.base.compiled import PACKAGES, directory, is_fresh
 from tests.support.cluster import eventually
 from tools.compile import GUIDED, build, choose_guided, dependencies, main, progress
 from tools.wheel import _copy_with_modules
@@ -141,8 +141,16 @@ def test_no_plain_class_derives_from_a_compiled_one(imported: set[str]) -> None:
     native = {node.name for file in hot_files() for node in classes(file) if "Protocol" not in bases(node)}
     assert len(native) > 50
     tools = {str(file) for folder in ("cli", "recovery") for file in (ROOT / "etcdpy" / folder).rglob("*.py")}
-    plain = [node for file in (imported | tools) - set(hot_files()) for node in classes(file)]
-    assert {node.name: native & bases(node) for node in plain if native & bases(node)} == {}
+    plain = (imported | tools) - set(hot_files())
+    assert {file: found for file in plain if (found := native & own_bases(file))} == {}
+
+
+def own_bases(file: str) -> set[str]:
+    """The names of the base classes in a file, except those of libraries: `click.File` is not our `File`."""
+    nodes = list(ast.walk(ast.parse((ROOT / file).read_text())))
+    modules = {alias.name.split(".")[0] for node in nodes if isinstance(node, ast.Import) for alias in node.names}
+    paths = [ast.unparse(base).split(".") for node in nodes if isinstance(node, ast.ClassDef) for base in node.bases]
+    return {path[-1] for path in paths if path[0] not in modules - set(PACKAGES)}
 
 
 def bases(node: ast.ClassDef) -> set[str]:
