@@ -132,6 +132,8 @@ class Result:
             yield f"  <= {bound:>5g} ms {writes:>10,} {'#' * math.ceil(BAR_WIDTH * writes / count)}".rstrip()
         yield f"Errors:      {self._errors.total():,}"
         yield f"Verified:    {self._verified} of {workload.clients} keys"
+        if count and workload.api == "v3":
+            yield "History:     these writes count against the quota until the next compaction"
         yield f"Target:      {_per_second(workload.target)}, {'met' if self._target_met else 'missed'}"
         yield from map(printable, self._messages())
 

@@ -299,6 +299,13 @@ def test_it_says_when_its_own_cpu_is_the_bottleneck(cpu_seconds, is_bound):
     assert ("bottleneck" in "".join(result.lines()), result.as_json()["cpu_bound"]) == (is_bound, is_bound)
 
 
+@pytest.mark.parametrize("api", ["v2", "v3"])
+def test_a_v3_report_says_that_its_history_still_takes_space(api):
+    result = Result(WORKLOAD._replace(api=api), "/")
+    result.latencies.add(1)
+    assert ("until the next compaction" in "".join(result.lines())) == (api == "v3")
+
+
 @given(st.lists(st.floats(0.001, 1e7), min_size=1), st.integers(1, 100))
 def test_percentiles_are_within_one_percent(samples, percent):
     latencies = Latencies()
