@@ -4,7 +4,8 @@
 `rm /d --dry-run --recursive` deletes the tree. Here, every word must have a meaning, or nothing is sent.
 
 A word that starts with a dash is a flag, unless it is the value of a flag or of a key (`set /offset -5`), is an
-argument of the program that `exec-watch` runs, or follows `--`.
+argument of the program that `exec-watch` runs, or follows `--`. A key's value can also come from standard input, so
+`set /a --tll=5` is ambiguous: a value that is one typo away from a flag needs the `--`.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ HELP_FLAGS: Final = ("-h", "--h", "-help", "--help")
 WRITE_A_VALUE: Final = ("set", "mk", "update")
 RUNS_A_PROGRAM: Final = "exec-watch"
 _AFTER_COMMAND: Final = [flag for flag in GLOBAL_FLAGS if flag.names[0] != "version"]
+_ENDPOINTS: Final = next(flag for flag in GLOBAL_FLAGS if flag.names[0] == "endpoints")
 
 
 def parse(name: str, command: Command, words: Sequence[str]) -> tuple[list[str], Options]:
@@ -37,7 +39,31 @@ def parse(name: str, command: Command, words: Sequence[str]) -> tuple[list[str],
     if unknown := next(filter(_looks_like_flag, suspects), None):
         text = unknown_flag(unknown, [*command.flags, *_AFTER_COMMAND])
         raise FlagError("\n".join(filter(None, [text, other_api.advice_if_meant_for_v3(name, options.arguments)])))
+    if name in WRITE_A_VALUE and len(unescaped) == 2:
+        _reject_misspelled_flag(unescaped[1], command)
     return global_words, options
+
+
+def _reject_misspelled_flag(value: str, command: Command) -> None:
+    """Only the flags that decide what is written, and where, count. Values often are other programs' options."""
+    if not _looks_like_flag(value) or take_flags(_AFTER_COMMAND, [value])[0]:
+        return
+    for flag in (*command.flags, _ENDPOINTS):
+        if _is_typo_of(flag, value):
+            raise FlagError(f"{unknown_flag(value, [flag])}\nIf this word is the value, put -- before it.")
+
+
+def _is_typo_of(flag: Flag, word: str) -> bool:
+    """Whether the word would be a complete, valid flag after one wrong, missing, extra or moved letter is fixed."""
+    typed, equals, text = word.lstrip("-").lower().partition("=")
+    if (flag.kind is not bool and not equals) or (flag.kind is int and not text[:1].isdigit()):
+        return False
+    return len(typed) <= len(flag.names[0]) + 1 and bool(_deletions(typed) & _deletions(flag.names[0]))
+
+
+def _deletions(name: str) -> set[str]:
+    """The name, and each form of it that lacks one letter."""
+    return {name[:position] + name[position + 1 :] for position in range(len(name) + 1)}
 
 
 def _take_global_flags(name: str, command: Command, words: Sequence[str]) -> tuple[list[str], list[str]]:

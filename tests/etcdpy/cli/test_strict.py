@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from etcdpy.cli import strict, subjects
-from etcdpy.cli.etcdctl import program
+from etcdpy.cli.etcdctl import keys, program
 from etcdpy.recovery.snapshot_file import read_status
 from etcdpy.server.config.config import FLAGS
 from etcdpy.server.config.flags import ConfigError, _split
@@ -54,6 +54,11 @@ def test_an_unknown_flag_is_an_error_in_every_position(refusal, name):
         ("set /a 1 --tll 5", "--tll (did you mean --ttl?)"),
         ("set /a --tll 5", "--tll (did you mean --ttl?)"),
         ("set /a -5 -tll=5", "-tll (did you mean --ttl?)"),
+        ("set /a --tll=5", "--tll (did you mean --ttl?)"),
+        ("update /a -TTL=5", "put -- before it"),
+        ("mk /a --inorder", "did you mean --in-order?"),
+        ("set /a --ttl 5 --swap-with-vaule=x", "did you mean --swap-with-value?"),
+        ("set /a --endpionts=URL", "did you mean --endpoints?"),
         ("updatedir /a --tll=5", "--tll (did you mean --ttl?)"),
         ("rm /a --endpionts URL", "did you mean --endpoints?"),
         ("--endpionts URL rm /a", "did you mean --endpoints?"),
@@ -78,6 +83,12 @@ def test_an_unknown_flag_is_an_error_in_every_position(refusal, name):
 )
 def test_a_mistake_is_named(refusal, line, text):
     assert text in refusal(line)
+
+
+@pytest.mark.parametrize("words", ["-- --tll=5", "--tls", "--tty=true", "--total=5", "--timeout=5", "--endpoint=x"])
+def test_a_value_may_resemble_a_flag_if_it_is_escaped_or_no_plausible_typo(words):
+    _, options = strict.parse("set", keys.COMMANDS["set"], ["/a", *words.split()])
+    assert options.arguments == ["/a", words.split()[-1]]
 
 
 @pytest.mark.parametrize("value", ["-5", "-", "-Xmx1g", "--verbose", "--a=b", "-----BEGIN KEY-----\nx", "- item"])
