@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
-from typing import Protocol
+from typing import TYPE_CHECKING
 
 import click
 
@@ -17,17 +17,13 @@ from etcdpy.cli.clients import client_of
 from etcdpy.cli.connecting import connects
 from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.client import LeaseLost
+from etcdpy.client.recipes.holding import peek
+
+if TYPE_CHECKING:
+    from etcdpy.client.blocking.recipes import HeldLock
+    from etcdpy.client.v3.blocking.recipes import HeldLock as HeldLockV3
 
 LOOK_EVERY_SECONDS = 0.1
-
-
-class Holding(Protocol):
-    """A lock of either API."""
-
-    @property
-    def held(self) -> bool: ...
-    @property
-    def token(self) -> int: ...
 
 
 wait_flag = click.option("--wait", type=float, help="Seconds to wait for the lock. By default, there is no limit.")
@@ -74,12 +70,15 @@ def taking_lock(path: str, command: tuple[str, ...]) -> Iterator[None]:
         ) from None
 
 
-def run_while_held(lock: Holding, command: tuple[str, ...], **variables: str) -> int:
-    """Returns the exit code of the command."""
+def run_while_held(lock: HeldLock | HeldLockV3, command: tuple[str, ...], **variables: str) -> int:
+    """Returns the exit code of the command, or stops it and raises LeaseLost. A key that has survived an outage must
+    keep others out until the command has exited, so this doesn't read `held`, which would remove the key."""
     child = Child(command, {**os.environ, "ETCDPY_LOCK_TOKEN": str(lock.token), **variables})
     while (code := child.wait(LOOK_EVERY_SECONDS)) is None:
-        if not lock.held:
+        if not peek(lock):
             child.stop()
+            child.wait()
+            raise LeaseLost("the key was lost before its owner released it")
     return code
 
 

@@ -1,14 +1,16 @@
 """Locks and elections of all four clients, when the quorum is gone for longer than their TTL."""
 
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from subprocess import PIPE, Popen
 
 import pytest
 
 from etcdpy.client import ClientClosed, Unavailable
 from tests.etcdpy.client.kinds import any_client  # noqa: F401 - a fixture
-from tests.support.cluster import Cluster, eventually
+from tests.support.cluster import Cluster, clean_environment, eventually
 
 TTL = 5
 
@@ -67,3 +69,24 @@ def test_a_reported_loss_is_final_and_an_unobserved_lock_survives(any_client, cl
                 client.close()
     for one in campaigns:
         one.result()
+
+
+@pytest.mark.parametrize("api", ["v2", "v3"])
+def test_etcdpyctl_keeps_a_lock_until_its_stopped_command_has_exited(cluster, api):
+    """The command ignores SIGTERM and ends with its input. A longer grace period keeps SIGKILL out of the test."""
+    program = "from etcdpy.cli import child, main; child.GRACE_SECONDS = 600; main.main()"
+    script = "trap 'echo stopping' TERM; echo ready; read line; read line; exit 0"
+    words = ["--endpoints", ",".join(cluster.endpoints), *(["v3"] if api == "v3" else []), "lock", "/job"]
+    command = [sys.executable, "-c", program, *words, f"--ttl={TTL}", "--", "sh", "-c", script]
+    with (
+        cluster.client_v3() if api == "v3" else cluster.client() as etcd,
+        Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True, env=clean_environment()) as holder,
+    ):
+        assert holder.stdout.readline() == "ready\n"
+        with no_quorum(cluster):
+            assert holder.stdout.readline() == "stopping\n"
+        successor = etcd.lock("/job", ttl=60)
+        assert not successor.acquire(timeout=TTL)
+        _, errors = holder.communicate(timeout=30)
+        assert (holder.returncode, "was lost, so the command was stopped" in errors) == (1, True)
+        assert successor.acquire(blocking=False)

@@ -34,7 +34,7 @@ import weakref
 from abc import abstractmethod
 from collections.abc import Callable
 from contextvars import ContextVar
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Generic, Protocol, TypeVar
 
 from etcdpy.client.flow import Flow, now
 from etcdpy.client.recipes.keeping import Keeping
@@ -227,3 +227,9 @@ class BaseHeld(Generic[Kept]):
     @property
     def _keeping(self) -> Kept:
         return self._holding.keeping
+
+
+def peek(lock: BaseHeld[Any]) -> bool:
+    """Return `lock.held` without making a loss final. Renewals continue, so the caller must release the lock."""
+    keeping: Keeping = lock._keeping
+    return keeping.is_certain

@@ -50,9 +50,14 @@ class Keeping:
     def held(self) -> bool:
         """Whether the key surely still exists. This reads the clock, so it is also correct directly after a pause of
         the whole process. Reading it makes a loss final, so read it only to tell the program."""
-        if self._phase is Phase.HELD and not (self._is_renewable and now() < self._ends_at):
+        if self._phase is Phase.HELD and not self.is_certain:
             self._phase = Phase.LOST
         return self._phase is Phase.HELD
+
+    @property
+    def is_certain(self) -> bool:
+        """Like `held`, but a later renewal can make it true again."""
+        return self._is_renewable and now() < self._ends_at
 
     @property
     def _is_renewable(self) -> bool:
