@@ -9,6 +9,7 @@ import pytest
 
 from etcdpy.base.protocol import methods
 from etcdpy.client import EtcdError
+from etcdpy.client.http import Request
 from etcdpy.client.v3 import Client
 from etcdpy.server.grpc.readiness import DELAY_SECONDS
 from tests.support.cluster import STEADY, Cluster, eventually
@@ -185,6 +186,16 @@ def test_our_own_clients_leave_it_and_lose_no_call_lease_or_watch(with_one_cut_o
             assert (await result_of(enter(lease))).held
 
     asyncio.run(scenario())
+
+
+def test_our_v2_client_takes_changes_of_users_and_members_to_another_member(with_one_cut_off):
+    cluster, member, login = with_one_cut_off
+    with cluster.client(**login) as etcd:
+        etcd.get("/missed")
+        endpoints = etcd.session.endpoints
+        for path in ("/v2/auth/users/nobody", "/v2/auth/roles/nothing", "/v2/members/1234"):
+            endpoints.answered(next(one for one in endpoints.given if one.url == member.endpoint))
+            assert etcd._connections.run(etcd.session.ask(Request("DELETE", path))).status == 404
 
 
 @pytest.mark.long

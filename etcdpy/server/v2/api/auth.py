@@ -110,6 +110,8 @@ class Auth:
 
     async def _as_administrator(self, request: Request, answer: Callable[[], Awaitable[Response]]) -> Response:
         """Calls `answer` if the user is an administrator. Turns errors into responses."""
+        if unready := self._gate.startup_refusal(request, self._headers):
+            return unready
         administrator = self._gate.known_administrator if request.method == "GET" else self._gate.administrator
         try:
             is_allowed = await administrator(request.credentials) is not None

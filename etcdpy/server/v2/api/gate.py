@@ -9,11 +9,13 @@ from typing import Final
 
 from cluster.errors import ClusterError
 from etcdpy.base.protocol.freshness import LINEARIZABLE, RECOVERY, STATISTICS, Freshness
+from etcdpy.base.protocol.startup import NOT_READY_HEADER, OWN_AGENT
 from etcdpy.server.http.request import Handler, Request
-from etcdpy.server.http.responses import Response, message_response
+from etcdpy.server.http.responses import Headers, Response, message_response
 from etcdpy.server.http.stream import Stream
 from etcdpy.server.login.credentials import Credentials
 from etcdpy.server.login.policy import ALL_DATA, V2_ADMINISTRATION, Api, NotRoot, Policy
+from etcdpy.server.process.startup_refusals import report_startup_refusal
 from etcdpy.server.v2.auth.access_control import AccessControl
 
 DENIED: Final = message_response(401, "Insufficient credentials")
@@ -26,6 +28,18 @@ class Gate:
     def __init__(self, policy: Policy, access_control: AccessControl) -> None:
         self._policy = policy
         self._own = access_control
+
+    def startup_refusal(self, request: Request, headers: Headers) -> Response | None:
+        """Refuse a change while the member has not caught up, so that the client can send it to another member.
+        Only our own client is known to retry, so the others may wait for a normal startup."""
+        policy, client = self._policy, request.work.share
+        if policy.has_caught_up or request.method == "GET":
+            return None
+        if policy.grace_seconds() and not client.agent.startswith(OWN_AGENT):
+            return None
+        reason = policy.unready_reason()
+        report_startup_refusal(client, reason, policy.grace_seconds())
+        return message_response(500, reason, f"{headers}{NOT_READY_HEADER}: true\r\n")
 
     async def administrator(self, credentials: Credentials) -> str | None:
         """The name of the v2 user if the client may administrate the cluster, "" if it may without being one, and

@@ -55,6 +55,8 @@ class Members:
 
     async def handle(self, request: Request) -> Response:
         """Answers a request with one of `METHODS`. Only administrators may change the members."""
+        if unready := self._gate.startup_refusal(request, self._headers):
+            return unready
         try:
             if request.method != "GET":
                 await self._authorize(request)
