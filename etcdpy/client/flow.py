@@ -139,3 +139,10 @@ class WatchFlows(Protocol[Change_co]):
     def begin(self) -> Flow[None]: ...
     def next(self) -> Flow[Change_co]: ...
     def close(self) -> None: ...
+
+
+def seconds_of(name: str, seconds: float | None) -> float:
+    """None is for ever."""
+    if seconds is not None and (isinstance(seconds, bool) or not isinstance(seconds, int | float) or not seconds >= 0):
+        raise ValueError(f"{name} {seconds!r}: expected a number of seconds, or None")
+    return float("inf") if seconds is None else seconds

@@ -39,10 +39,7 @@ def test_a_reported_loss_is_final_and_an_unobserved_lock_survives(any_client, cl
                 with suppress(Unavailable):
                     election.acquire()
                     elected.append(election)
-                    if hasattr(election, "wait_lost"):
-                        election.wait_lost()
-                    else:
-                        eventually(lambda election=election: not election.held, "loss", 120)
+                    election.wait_lost()
                     deposed.append(election)
 
     path, elected, deposed, is_over = f"/{request.node.callspec.id}", [], [], threading.Event()

@@ -12,6 +12,7 @@ from typing import Self, TypeVar
 from etcdpy.client.aio.connections import Connections
 from etcdpy.client.aio.removals import Removal, remove_after_cancel
 from etcdpy.client.errors import ClientClosed, EtcdError, LeaseLost
+from etcdpy.client.flow import now, seconds_of
 from etcdpy.client.recipes import counter, queue
 from etcdpy.client.recipes.holding import BaseHeld, Claim
 from etcdpy.client.recipes.keeping import Keeping, acquire_seconds
@@ -53,6 +54,16 @@ class AsyncHeld(BaseHeld[Kept]):
                 raise
         finally:
             self._holding.leave(claim)
+
+    async def wait_lost(self, timeout: float | None = None) -> bool:  # noqa: ASYNC109 - it is a result, and no error
+        """Returns True as soon as `held` is false, and False after the timeout. True is final, as with `held`."""
+        deadline = now() + seconds_of("timeout", timeout)
+        keeping, ended = self._keeping, self._ended
+        while self._keeping is keeping and self.held:
+            if now() >= deadline:
+                return False
+            await wait_for_event(ended, keeping.seconds_to_next_check(deadline))
+        return True
 
     async def _acquire(self, seconds: float | None, is_block: bool = False) -> None:
         """Raises TimeoutError after these seconds, or without them after the lock's own `wait`."""

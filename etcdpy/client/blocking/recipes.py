@@ -12,6 +12,7 @@ from typing import Self, TypeVar
 from etcdpy.base.daemon_threads import start_thread
 from etcdpy.client.blocking.connections import Connections, Interrupted
 from etcdpy.client.errors import ClientClosed, EtcdError, LeaseLost
+from etcdpy.client.flow import now, seconds_of
 from etcdpy.client.recipes import counter, queue
 from etcdpy.client.recipes.holding import BaseHeld, Claim
 from etcdpy.client.recipes.keeping import Keeping, acquire_seconds
@@ -53,6 +54,16 @@ class Held(BaseHeld[Kept]):
         except (LeaseLost, ClientClosed):
             if error is None:
                 raise
+
+    def wait_lost(self, timeout: float | None = None) -> bool:
+        """Returns True as soon as `held` is false, and False after the timeout. True is final, as with `held`."""
+        deadline = now() + seconds_of("timeout", timeout)
+        keeping, ended = self._keeping, self._ended
+        while self._keeping is keeping and self.held:
+            if now() >= deadline:
+                return False
+            ended.wait(keeping.seconds_to_next_check(deadline))
+        return True
 
     def _acquire(self, seconds: float | None, is_block: bool = False) -> None:
         """Raises TimeoutError after these seconds, or without them after the lock's own `wait`."""

@@ -15,6 +15,8 @@ from etcdpy.client.search import BaseSession
 
 REFRESHES_PER_TTL: Final = 3
 RETRY_SECONDS: Final = 0.2
+LONGEST_WAIT_SECONDS: Final = 1.0
+"""`wait_lost` reads the clock this often, because timers stop while the machine is suspended."""
 
 
 class Phase(Enum):
@@ -76,6 +78,10 @@ class Keeping:
     @property
     def _is_inherited(self) -> bool:
         return self._process != os.getpid()
+
+    def seconds_to_next_check(self, deadline: float) -> float:
+        """How long `wait_lost` may sleep before it reads `held` again."""
+        return min(deadline - now(), self.seconds_left, LONGEST_WAIT_SECONDS)
 
     def wait_until(self, deadline: float) -> None:
         """Replaces `wait`. Call it before `begin`."""

@@ -17,8 +17,6 @@ from etcdpy.client.v3.statuses import LEASE_EXISTS, LEASE_NOT_FOUND
 from etcdpy.client.v3.values import LeaseOrId, lease_id
 
 SHORTEST_REQUEST_SECONDS: Final = 1.0
-LONGEST_WAIT_SECONDS: Final = 1.0
-"""`wait_lost` reads the clock this often, because timers stop while the machine is suspended."""
 
 
 def new_id() -> int:

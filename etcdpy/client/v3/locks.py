@@ -8,14 +8,14 @@ from __future__ import annotations
 from typing import cast
 
 from etcdpy.client.errors import EtcdError, KeyNotFound, LeaseLost, Unavailable
-from etcdpy.client.flow import Flow, Sleep, now
+from etcdpy.client.flow import Flow, Sleep, now, seconds_of
 from etcdpy.client.recipes.keeping import RETRY_SECONDS, Phase
 from etcdpy.client.v3.codec import to_bytes
 from etcdpy.client.v3.keys import read
 from etcdpy.client.v3.leases import Lease, new_id
 from etcdpy.client.v3.session import Session
 from etcdpy.client.v3.transactions import Comparison, Get, Key, Put, transact
-from etcdpy.client.v3.values import Data, Item, Items, key_range, read_item, seconds_of
+from etcdpy.client.v3.values import Data, Item, Items, key_range, read_item
 from etcdpy.client.v3.watching import await_change
 
 

@@ -107,10 +107,3 @@ def lease_id(lease: LeaseOrId) -> int:
 def validate_number(name: str, number: int | None, lowest: int = 0) -> None:
     if number is not None and (isinstance(number, bool) or not isinstance(number, int) or not lowest <= number < 2**63):
         raise ValueError(f"{name} {number!r}: expected a whole number from {lowest} on")
-
-
-def seconds_of(name: str, seconds: float | None) -> float:
-    """None is for ever."""
-    if seconds is not None and (isinstance(seconds, bool) or not isinstance(seconds, int | float) or not seconds >= 0):
-        raise ValueError(f"{name} {seconds!r}: expected a number of seconds, or None")
-    return float("inf") if seconds is None else seconds

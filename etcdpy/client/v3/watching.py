@@ -17,7 +17,7 @@ from typing import Final, TypeAlias
 from etcdpy.base.protocol import methods
 from etcdpy.base.protocol.kinds import Fields
 from etcdpy.client.errors import EtcdError, HistoryCleared, PermissionDenied, Unavailable
-from etcdpy.client.flow import Flow, Messages, Receive, Sleep, now
+from etcdpy.client.flow import Flow, Messages, Receive, Sleep, now, seconds_of
 from etcdpy.client.http import ConnectionFailed, ConnectionLost
 from etcdpy.client.v3.codec import Damaged, encode
 from etcdpy.client.v3.keys import Scan, read
@@ -31,7 +31,6 @@ from etcdpy.client.v3.values import (
     key_range,
     read_event,
     revision_of,
-    seconds_of,
     validate_number,
 )
 

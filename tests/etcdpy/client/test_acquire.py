@@ -210,3 +210,17 @@ def test_a_block_that_outlives_its_thread_can_be_acquired_again(etcd, pass_the_t
         pass_the_ttl()
         assert (lock.held, lock.acquire(False)) == (False, True)
     assert keys(etcd) == []
+
+
+def test_wait_lost_times_out_while_the_lock_is_held_and_returns_after_the_release(api, etcd, etcdpy_url):
+    async def use_asyncio():
+        async with api.AsyncClient(etcdpy_url, timeout=60) as client:
+            async with client.lock("/l", ttl=600) as lock:
+                lost = asyncio.create_task(lock.wait_lost())
+                assert await lock.wait_lost(timeout=0.001) is False
+            assert await lost is True
+
+    with etcd.lock("/l", ttl=600) as lock:
+        assert lock.wait_lost(timeout=0.001) is False
+    assert lock.wait_lost() is True
+    asyncio.run(use_asyncio())

@@ -185,7 +185,7 @@ def test_a_holder_learns_that_its_client_has_given_the_lock_up(cluster, keys_of,
 
 def test_close_wakes_a_thread_that_waits_for_the_loss(cluster, monkeypatch):
     """Otherwise, it would go on with its work for a second, beside the next holder."""
-    monkeypatch.setattr("etcdpy.client.v3.leases.LONGEST_WAIT_SECONDS", TTL)
+    monkeypatch.setattr("etcdpy.client.recipes.keeping.LONGEST_WAIT_SECONDS", TTL)
     waits = threading.Event()
     with ThreadPoolExecutor(1) as threads, cluster.client_v3(timeout=60) as etcd:
         lock = etcd.lock(new_name(), ttl=TTL).__enter__()
@@ -208,7 +208,7 @@ def test_close_wakes_a_task_that_waits_for_the_loss(cluster, monkeypatch):
             await asyncio.sleep(0)
         assert lost.done()
 
-    monkeypatch.setattr("etcdpy.client.v3.leases.LONGEST_WAIT_SECONDS", TTL)
+    monkeypatch.setattr("etcdpy.client.recipes.keeping.LONGEST_WAIT_SECONDS", TTL)
     asyncio.run(main())
 
 

@@ -13,15 +13,15 @@ from typing import Self, TypeVar
 
 from etcdpy.base.daemon_threads import start_thread
 from etcdpy.client.aio.connections import Connections
-from etcdpy.client.aio.recipes import AsyncAcquirable, AsyncHeld, wait_for_event
+from etcdpy.client.aio.recipes import AsyncAcquirable, AsyncHeld
 from etcdpy.client.aio.watch import AsyncChanges
-from etcdpy.client.flow import now
+from etcdpy.client.flow import seconds_of
 from etcdpy.client.v3 import leases
 from etcdpy.client.v3.cache import BaseCache, Copying, OnChange
 from etcdpy.client.v3.locks import Lock
 from etcdpy.client.v3.session import Session
 from etcdpy.client.v3.transactions import Comparison
-from etcdpy.client.v3.values import Data, Event, LeaseOrId, Resync, seconds_of
+from etcdpy.client.v3.values import Data, Event, LeaseOrId, Resync
 
 Kept = TypeVar("Kept", bound=leases.Lease)
 
@@ -54,16 +54,6 @@ class _Leased(AsyncHeld[Kept]):
     @property
     def id(self) -> int:
         return self._keeping.id
-
-    async def wait_lost(self, timeout: float | None = None) -> bool:  # noqa: ASYNC109 - it is a result, and no error
-        """Returns True as soon as `held` is false, and False after the timeout. True is final, as with `held`."""
-        deadline = now() + seconds_of("timeout", timeout)
-        keeping, ended = self._keeping, self._ended
-        while self._keeping is keeping and self.held:
-            if now() >= deadline:
-                return False
-            await wait_for_event(ended, min(deadline - now(), keeping.seconds_left, leases.LONGEST_WAIT_SECONDS))
-        return True
 
 
 class AsyncHeldLease(_Leased[leases.Lease]):

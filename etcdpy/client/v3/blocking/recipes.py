@@ -12,13 +12,13 @@ from etcdpy.base.daemon_threads import start_thread
 from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.blocking.recipes import Acquirable, Held
 from etcdpy.client.blocking.watch import Watch as Changes
-from etcdpy.client.flow import now
+from etcdpy.client.flow import seconds_of
 from etcdpy.client.v3 import leases
 from etcdpy.client.v3.cache import BaseCache, Copying, OnChange
 from etcdpy.client.v3.locks import Lock
 from etcdpy.client.v3.session import Session
 from etcdpy.client.v3.transactions import Comparison
-from etcdpy.client.v3.values import Data, Event, LeaseOrId, Resync, seconds_of
+from etcdpy.client.v3.values import Data, Event, LeaseOrId, Resync
 
 Kept = TypeVar("Kept", bound=leases.Lease)
 
@@ -54,16 +54,6 @@ class _Leased(Held[Kept]):
     @property
     def id(self) -> int:
         return self._keeping.id
-
-    def wait_lost(self, timeout: float | None = None) -> bool:
-        """Returns True as soon as `held` is false, and False after the timeout. True is final, as with `held`."""
-        deadline = now() + seconds_of("timeout", timeout)
-        keeping, ended = self._keeping, self._ended
-        while self._keeping is keeping and self.held:
-            if now() >= deadline:
-                return False
-            ended.wait(min(deadline - now(), keeping.seconds_left, leases.LONGEST_WAIT_SECONDS))
-        return True
 
 
 class HeldLease(_Leased[leases.Lease]):
