@@ -31,6 +31,7 @@ COUNTING_SECONDS: Final = 600.0
 """The same for etcd's format: the member goes through all keys before it sends the first byte."""
 
 PIECE_BYTES: Final = 256 << 10
+SHARED_MEMORY = Path("/dev/shm")
 REFUSED: Final = (401, 403)
 _FOR_ETCD: Final = "use `etcdctl snapshot save`: `etcdpyctl snapshot restore` reads its file"
 
@@ -69,7 +70,7 @@ def save(
 
     A stream can't take bytes back, so it receives the snapshot from a temporary file, after verification. That also
     keeps a slow reader from holding up the member."""
-    path = file if isinstance(file, Path) else Path(tempfile.gettempdir(), "etcdpy-snapshot")
+    path = file if isinstance(file, Path) else staging_directory() / "etcdpy-snapshot"
     reasons = []
     attempts = deque((Endpoint(url), len(endpoints) == 1) for url in endpoints)
     while attempts:
@@ -95,6 +96,14 @@ def save(
             if reason.is_final:
                 break
     raise CannotSave("; ".join(reasons))
+
+
+def staging_directory() -> Path:
+    """Choose where a streamed snapshot is verified. A read-only container can usually write only to shared memory."""
+    try:
+        return Path(tempfile.gettempdir())
+    except FileNotFoundError:
+        return SHARED_MEMORY
 
 
 def _deliver(download: Download, file: Path | BinaryIO) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import shlex
 import sys
-import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
@@ -36,6 +35,7 @@ def save(etcd: Connection, options: Options) -> None:
     for_etcd = options["format"] == "etcd"
     with one_line_errors():
         from etcdpy.recovery.save import save as save_snapshot
+        from etcdpy.recovery.save import staging_directory
 
         target = etcd.target
         tls = make_context(target.ca, target.cert, target.key)
@@ -46,7 +46,7 @@ def save(etcd: Connection, options: Options) -> None:
                     target.endpoints, tls, user, output, _show_progress, for_etcd=for_etcd, warn=_warn
                 )
         except OSError as error:
-            place = file or f"the snapshot to stdout, or its temporary copy to {tempfile.gettempdir()} (TMPDIR)"
+            place = file or f"the snapshot to stdout, or its temporary copy to {staging_directory()} (set TMPDIR)"
             raise Failure(1, f"Error: cannot write {place}: {error.strerror or error}") from None
     position = f"{'revision' if for_etcd else 'index'} {status.revision}"
     print(f"{status.keys} keys, {size(status.bytes)}, {position}", file=sys.stderr)

@@ -4,11 +4,13 @@ import json
 import os
 import ssl
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 
 from etcdpy.cli import strict, subjects
 from etcdpy.cli.etcdctl import keys, program
+from etcdpy.recovery.save import save
 from etcdpy.recovery.snapshot_file import read_status
 from etcdpy.server.config.config import FLAGS
 from etcdpy.server.config.flags import ConfigError, _split
@@ -165,6 +167,19 @@ def test_stdout_receives_only_the_snapshot(etcd, tmp_path, words):
         done = run(ETCDPYCTL, "snapshot", "save", *words.split(), stdin=no_password, stdout=output, cwd=tmp_path)
     assert (done.returncode, os.listdir(tmp_path)) == (0, ["piped"])
     assert f"{read_status(tmp_path / 'piped').keys} keys" in done.stderr
+
+
+def test_a_snapshot_can_be_streamed_on_a_read_only_file_system(cluster, etcd, tmp_path, monkeypatch):
+    def no_directory():
+        raise FileNotFoundError("No usable temporary directory found")
+
+    monkeypatch.setattr("etcdpy.recovery.save.tempfile", SimpleNamespace(gettempdir=no_directory))
+    monkeypatch.setattr("etcdpy.recovery.save.SHARED_MEMORY", tmp_path / "shm")
+    assert "set TMPDIR" in etcdpyctl("snapshot save -").errors
+    (tmp_path / "shm").mkdir()
+    with open(tmp_path / "piped", "wb") as stream:
+        status = save(cluster.endpoints, None, None, stream, lambda *_: None)
+    assert (read_status(tmp_path / "piped"), os.listdir(tmp_path / "shm")) == (status, [])
 
 
 def test_a_damaged_snapshot_does_not_reach_stdout():
