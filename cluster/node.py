@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable
+from contextvars import copy_context
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -158,6 +159,7 @@ class ClusterNode:
         self._has_inputs = False
         self._sleep: asyncio.Future[None] | None = None
         self._task: asyncio.Task[Any] | None = None
+        self._context = copy_context()
         self._is_turn_scheduled = False
         self._failure: BaseException | None = None  # of a turn outside the task
 
@@ -328,9 +330,14 @@ class ClusterNode:
         self._propose_alone(proposal_id, change, done)
 
     def _is_early_promotion(self, change: ConfChange) -> bool:
-        """Whether an operator promotes a learner that is behind or silent. Only the leader can tell."""
+        """Whether the learner's disk has stalled, or an operator promotes it while it is behind or silent.
+        Only the leader can tell."""
         learner = self.membership.get(change.node_id)
-        if change.type != ConfChangeType.ADD_VOTER or learner is None or not learner.stays_learner:
+        if change.type != ConfChangeType.ADD_VOTER or learner is None:
+            return False
+        if learner.id in self.lag.stalled_members:
+            return True
+        if not learner.stays_learner:
             return False
         is_silent = self.silent_seconds(learner.id) > self._config.election_timeout
         return is_silent or self.follower_lags().get(learner.id, 0) > CAUGHT_UP_ENTRIES
@@ -467,6 +474,12 @@ class ClusterNode:
 
     # The task
 
+    def start(self) -> asyncio.Task[None]:
+        """Starts `run`. All turns share the task's context variables. A callback would inherit those of the caller
+        that requested it, such as its `decimal` precision, and `apply` would then differ between members."""
+        self._context = copy_context()
+        return asyncio.create_task(self.run(), context=self._context)
+
     async def run(self) -> None:
         """Runs until `stop`. Raises errors of the storage, after which this member must not continue."""
         self._task = asyncio.current_task()
@@ -511,7 +524,7 @@ class ClusterNode:
         if self.saves.in_flight is None or not self._has_inputs or self._task is None:
             return
         try:
-            self.turn()
+            self._context.run(self.turn)
         except BaseException as failure:
             self.stopping, self._failure = True, failure
             self._task.cancel()

@@ -220,7 +220,7 @@ class Replica:
     def start(self) -> None:
         """Takes part in the cluster from now on. Call it in the running event loop."""
         self.connect()
-        self._work = asyncio.create_task(self.node.run())
+        self._work = self.node.start()
         self._ticking = asyncio.create_task(self._tick_forever())
         for task in (self._work, self._ticking):  # if one of them ends, the member must stop
             task.add_done_callback(lambda _: self.ended.set())

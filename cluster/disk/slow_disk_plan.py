@@ -20,7 +20,8 @@ FREE_SPACE_SHARE: Final = 4
 STALLED: Final = 0.3
 """A disk is stalled if a save has been pending for this many election timeouts."""
 LAST_RESORT: Final = 5.0
-"""After this many election timeouts, a voter that seems down counts as one that a successor may reach."""
+"""After this many election timeouts without a commit, a leader hands over even if the benefit is uncertain: a successor
+may reach a voter that seems down, or send a snapshot that this leader can't read."""
 
 
 class Voter(NamedTuple):
@@ -31,6 +32,7 @@ class Voter(NamedTuple):
     is_silent: bool = False
     is_calling: bool = False
     can_write: bool = True
+    needs_snapshot: bool = False
 
 
 class LeaderFacts(NamedTuple):
@@ -57,14 +59,15 @@ def backlog_limit(status: DiskStatus, free_bytes: int, appended_bytes: int) -> i
 def successor(facts: LeaderFacts) -> int | None:
     """The voter that should take over, or None if the leader should stay."""
     has_overflowed = facts.is_backlog_full and facts.save_age >= STALLED
-    if not has_overflowed and min(facts.save_age, facts.commit_stall) < 1:
+    is_last_resort = facts.commit_stall >= LAST_RESORT
+    if not has_overflowed and not is_last_resort and min(facts.save_age, facts.commit_stall) < 1:
         return None
     needed = min(facts.commit + 1, facts.last_index)
     working = [voter for voter in facts.others if voter.match >= needed and voter.can_write and not voter.is_silent]
     # A voter that restarted stays silent, because the leader must save the voter's identity before it connects.
-    waiting = [
-        voter for voter in facts.others if voter.is_silent and (voter.is_calling or facts.save_age >= LAST_RESORT)
-    ]
+    waiting = [voter for voter in facts.others if voter.is_calling]
+    if is_last_resort:
+        waiting = [voter for voter in facts.others if voter.is_silent or (voter.needs_snapshot and facts.save_age >= 1)]
     if not working or len(working) + len(waiting) < majority(len(facts.others) + 1):
         return None
     return max(working, key=lambda voter: voter.match).id

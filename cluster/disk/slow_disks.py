@@ -21,7 +21,7 @@ from raft.rawnode import RawNode
 log = get_logger(__name__)
 
 TOPIC: Final = "slow-disk"
-REPORT_TICKS: Final = 3
+REPORT_TICKS: Final = 5
 """A peer's report expires after this many ticks."""
 MAX_REPORTED_SECONDS: Final = 5.0
 RETRY_TIMEOUTS: Final = 3
@@ -91,7 +91,7 @@ class SlowDisks:
             self._warn("disk stalled: a write to the log has not finished", node.saves.pending_seconds)
         elif node.lag.is_slow:
             self._warn("slow disk: every fsync of the log is slow", node.lag.slow_seconds)
-        if node.is_leader and self._save_ticks and self._ticks >= self._next_handover:
+        if node.is_leader and (self._save_ticks or self._commit_ticks) and self._ticks >= self._next_handover:
             self._consider_handover(is_backlog_full)
 
     def _count_ticks(self) -> None:
@@ -143,6 +143,7 @@ class SlowDisks:
                 is_silent=id_ not in reachable or node.silent_seconds(id_) > timeout * self._tick_seconds,
                 is_calling=versions.get(id_) is not None and id_ not in reachable,
                 can_write=id_ not in unfit,
+                needs_snapshot=peer.pending_snapshot > 0,
             )
             for id_, peer in raw.status().progress.items()
             if not peer.is_learner
@@ -151,7 +152,9 @@ class SlowDisks:
         facts = LeaderFacts(raw.commit, raw.last_index, save_age, commit_stall, is_backlog_full, others)
         if (successor := slow_disk_plan.successor(facts)) and node.transfer_leadership(successor):
             self._next_handover = self._ticks + RETRY_TIMEOUTS * timeout
-            self._warn("writes wait for this member's disk, so it transfers leadership", node.saves.pending_seconds)
+            self._warn(
+                "writes wait for a stalled disk, so this member transfers leadership", node.saves.pending_seconds
+            )
 
     def _warn(self, message: str, seconds: float) -> None:
         if self._ticks >= self._next_log.get(message, 0):

@@ -107,6 +107,7 @@ class DurableStorage:
         self._wal = wal
         self._snapshotter = snapshotter
         self._syncer = syncer
+        self._append: Callable[[Append, Write], Awaitable[None]] | None = getattr(syncer, "append", None)
         self._before_forgetting: Callable[[int], None] | None = None
         self._entries = entries
         self._hard_state = hard_state
@@ -182,7 +183,8 @@ class DurableStorage:
                 self._syncer.run(partial(self._write, batch, snapshot)), None, hard_state, batch, snapshot
             )
         append = Append(self._wal, batch, must_sync or bool(entries))
-        return self._finish(self._syncer.flush(append, append.write), append.write, hard_state, batch, None)
+        writing = self._syncer.run(append.sync) if self._append is None else self._append(append, append.write)
+        return self._finish(writing, append.write, hard_state, batch, None)
 
     def _check_follows(self, entries: Sequence[Entry], installed: Snapshot | None) -> None:
         """Raises StorageError for data that doesn't follow the log, because it could not be read again."""

@@ -53,22 +53,21 @@ class Flushable(Protocol):
 
 
 class FsyncThread(Protocol):
-    """The interface of `flusher.Flusher`."""
+    """The interface of `flusher.Flusher`. Its `begin_write` is optional."""
 
     def begin(self, handle: int, flushed: Callable[[OSError | None], object]) -> None: ...
-
-    def begin_write(self, handle: int, write: Write, flushed: Callable[[OSError | None], object]) -> None: ...
 
     def close(self) -> None: ...
 
 
 class Syncer(Protocol):
+    """It may also offer `WorkerThread.append`."""
+
     def run(self, work: Callable[[], T]) -> Awaitable[T]:
         """Runs `work` after all earlier operations. The awaitable has its result or exception."""
 
-    def flush(self, file: Flushable, write: Write | None = None) -> Awaitable[None]:
-        """Has the same effect as `run(file.sync)`. If `file.sync` writes data first, `write` must describe that data.
-        Only one flush at a time is allowed."""
+    def flush(self, file: Flushable) -> Awaitable[None]:
+        """Has the same effect as `run(file.sync)`. Only one flush at a time is allowed."""
 
     def defer(self, work: Callable[[], object]) -> None:
         """Runs `work` after all earlier operations, without a way to wait for it. `work` must not raise. May be called
@@ -99,6 +98,7 @@ class WorkerThread:
     def __init__(self, name: str = "disk", flusher: FsyncThread | None = None) -> None:
         """Without `flusher`, the worker thread calls fsync, too."""
         self._flusher = flusher
+        self._begin_write: Callable[..., None] | None = getattr(flusher, "begin_write", None)
         self._flush: Flush | None = None
         self._held_back: list[Callable[[], object]] = []
         self._unfinished = 0
@@ -113,16 +113,21 @@ class WorkerThread:
         self.defer(lambda: _run_for(loop, future, work))
         return future
 
-    def flush(self, file: Flushable, write: Write | None = None) -> Awaitable[None]:
+    def flush(self, file: Flushable) -> Awaitable[None]:
         if self._flusher is None or self._unfinished:
-            return self.run(file.sync if write is None else partial(_sync_timed, file, write))
+            return self.run(file.sync)
         loop = asyncio.get_running_loop()
         self._flush = flush = Flush(file, loop.create_future())
-        flushed = partial(self._tell_flushed, loop, flush)
-        if write is None:
-            self._flusher.begin(file.handle, flushed)
-        else:
-            self._flusher.begin_write(file.handle, write, flushed)
+        self._flusher.begin(file.handle, partial(self._tell_flushed, loop, flush))
+        return flush.future
+
+    def append(self, file: Flushable, write: Write) -> Awaitable[None]:
+        """Like `flush`, for a file whose `sync` first performs `write`."""
+        if self._begin_write is None or self._unfinished:
+            return self.run(partial(_sync_timed, file, write))
+        loop = asyncio.get_running_loop()
+        self._flush = flush = Flush(file, loop.create_future())
+        self._begin_write(file.handle, write, partial(self._tell_flushed, loop, flush))
         return flush.future
 
     def _tell_flushed(self, loop: asyncio.AbstractEventLoop, flush: Flush, error: OSError | None) -> None:
@@ -221,7 +226,7 @@ class InlineSyncer:
     def run(self, work: Callable[[], T]) -> Awaitable[T]:
         return _Inline(work)
 
-    def flush(self, file: Flushable, write: Write | None = None) -> Awaitable[None]:
+    def flush(self, file: Flushable) -> Awaitable[None]:
         return self.run(file.sync)
 
     def defer(self, work: Callable[[], object]) -> None:

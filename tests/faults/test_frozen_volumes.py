@@ -1,10 +1,11 @@
 """Members on real ext4 volumes that are frozen. A freeze lasts until the requests have succeeded, so they can't have
 waited for it."""
 
+import fcntl
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
-from signal import SIGKILL, SIGTERM
+from signal import SIGKILL, SIGTERM, SIGURG
 
 import pytest
 
@@ -16,7 +17,7 @@ from tests.support.follow import Follow
 from tests.support.forking import ETCDPYCTL
 from tests.support.loop_disk import why_impossible
 from tests.support.metrics import total
-from tests.support.v3 import call
+from tests.support.v3 import Refused, call
 
 __all__ = ["previous"]
 
@@ -168,6 +169,47 @@ def test_a_frozen_leader_hands_over_if_it_cannot_connect_to_a_restarted_voter(cl
         eventually(lambda: other.put("/after", value="x").status in (200, 201), "write")
         assert "transfers leadership" in leader.log_text
     check_writes(cluster)
+
+
+@pytest.mark.long
+def test_a_frozen_leader_hands_over_if_a_voter_needs_a_snapshot_that_it_cannot_read(cluster):
+    leader, (behind, healthy) = cluster.leader, cluster.followers
+    behind.pause()
+    for _ in range(3):
+        call(leader, "kv/put", {"key": "large", "value": "x" * 1_000_000})
+    call(leader, "maintenance/defragment", {})
+    with max(leader.data_dir.rglob("0*.snap*")).open("rb") as snapshot, leader.disk.frozen():
+        fcntl.fcntl(snapshot, fcntl.F_SETSIG, SIGURG)
+        fcntl.fcntl(snapshot, fcntl.F_SETLEASE, fcntl.F_WRLCK)  # blocks other processes in `open` for 45 s
+        behind.resume()
+        eventually(lambda: healthy.put("/after", value="x").status in (200, 201), "write", 35)
+
+
+@pytest.mark.long
+def test_a_member_whose_disk_stays_frozen_becomes_unready(cluster):
+    victim = cluster.followers[0]
+    with victim.disk.frozen():
+        write([victim], 1)
+        eventually(lambda: b"disk stalled" in victim.request("GET", "/readyz").body, "failed check", 60)
+        assert victim.request("GET", "/livez").status == 200
+
+
+def test_a_frozen_learner_is_not_promoted():
+    with on_volumes(128, 2) as (cluster, (_, disk)):
+        voter, learner = cluster.members
+        voter.command.append(f"--initial-cluster={voter.name}={voter.peer_url}")
+        learner.command.append("--initial-cluster-state=existing")
+        voter.start()
+        voter.wait_until_healthy()
+        added = call(voter, "cluster/member/add", {"peerURLs": [learner.peer_url], "isLearner": True})["member"]
+        learner.start()
+        eventually(lambda: all(one.get("name") for one in call(voter, "cluster/member/list", {})["members"]), "name")
+        with disk.frozen():
+            write([voter], 1)
+            eventually(lambda: "disk stalled" in learner.log_text, "log line")
+            with pytest.raises(Refused, match="in sync"):
+                call(voter, "cluster/member/promote", {"ID": added["ID"]})
+            write([voter], 1)
 
 
 @pytest.mark.parametrize("release", ["0.7.0"])

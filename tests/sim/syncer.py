@@ -7,7 +7,7 @@ class SimSyncer(InlineSyncer):
     def __init__(self, member):
         self._member = member
 
-    def flush(self, file, write=None):
+    def append(self, file, write):
         """Half of the writes reach the page cache at once, so a crash can fall between the write and its fsync."""
         member = self._member
         write.seconds = member.world.plan.disk_ns[1] * member.disk_delay_ns / 1e9

@@ -183,7 +183,7 @@ class Server:
             self._sources.log_synced, self._sources.snapshot_fsyncs.observe, fsync, self._sources.snapshot_saves.observe
         )
         if not fsync:
-            syncer = WorkerThread(flusher=NoFlusher())
+            syncer = WorkerThread(flusher=NoFlusher() if FDATASYNC_IS_DURABLE else None)
         else:
             syncer = WorkerThread(flusher=Flusher(self._sources.log_synced) if FDATASYNC_IS_DURABLE else None)
         files = assembly.open_files(disk, syncer, hopeful=hopeful)

@@ -26,6 +26,8 @@ from etcdpy.server.http.request import Handler, Request
 from etcdpy.server.http.responses import Response, http_error, text_response
 
 HEALTH_SECONDS: Final = 1.0
+DEAD_DISK_SECONDS: Final = 30.0
+"""After so long a stall, a member is not ready, so that an orchestrator doesn't stop one of the remaining majority."""
 
 Check = Callable[[], Awaitable[str]]
 """Returns the reason of a failure, or an empty text."""
@@ -116,6 +118,8 @@ class Health(Collector):
             return "etcdserver: no leader"
         if self._cluster.node.lag.are_commits_stalled:  # reads need no disk, so they would hide it
             return "commits have stalled: a majority of the members has not saved the latest writes"
+        if self._cluster.node.lag.pending_seconds > DEAD_DISK_SECONDS:
+            return "disk stalled: a write to the log has not finished"
         try:
             async with asyncio.timeout(HEALTH_SECONDS):
                 await self._check()

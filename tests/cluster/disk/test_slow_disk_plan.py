@@ -15,13 +15,25 @@ CASES = {
     "the own disk is not the cause": ({"save_age": 0.5}, None),
     "the backlog is full": ({"save_age": 0.3, "commit_stall": 0, "is_backlog_full": True}, 3),
     "a full backlog is saved quickly": ({"save_age": 0.1, "is_backlog_full": True}, None),
-    "all disks hang": ({"save_age": 100, "others": [Voter(2, 10), Voter(3, 10)]}, None),
-    "two disks hang": ({"save_age": 100, "others": [Voter(2, 12), Voter(3, 10)]}, None),
+    "all disks hang": ({"save_age": 100, "commit_stall": 100, "others": [Voter(2, 10), Voter(3, 10)]}, None),
+    "two disks hang": ({"save_age": 100, "commit_stall": 100, "others": [Voter(2, 12), Voter(3, 10)]}, None),
     "a voter reports a stall": ({"others": [Voter(2, 12), Voter(3, 12, can_write=False)]}, None),
     "a voter has restarted": ({"others": [Voter(2, 12), DOWN._replace(is_calling=True)]}, 2),
     "a voter is down": ({"others": [Voter(2, 12), DOWN]}, None),
-    "a voter may only be cut off from the leader": ({"save_age": 5, "others": [Voter(2, 12), DOWN]}, 2),
-    "two voters need both disks": ({"save_age": 100, "others": [Voter(2, 12)]}, None),
+    "a voter may only be cut off from the leader": ({"commit_stall": 5, "others": [Voter(2, 12), DOWN]}, 2),
+    "a voter needs a snapshot from the hanging disk": (
+        {"commit_stall": 5, "others": [Voter(2, 12), Voter(3, 1, needs_snapshot=True)]},
+        2,
+    ),
+    "a healthy leader owes its quorum to a stalled voter": (
+        {
+            "save_age": 0,
+            "commit_stall": 5,
+            "others": [Voter(2, 12), DOWN, DOWN._replace(id=4), Voter(5, 10, can_write=False)],
+        },
+        2,
+    ),
+    "two voters need both disks": ({"save_age": 100, "commit_stall": 100, "others": [Voter(2, 12)]}, None),
 }
 
 

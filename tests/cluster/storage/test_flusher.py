@@ -32,7 +32,7 @@ def append(wal, *, must_sync, handle=None):
     record.handle = handle or record.handle
 
     async def flush():
-        await syncer.flush(record, record.write)
+        await syncer.append(record, record.write)
 
     try:
         asyncio.run(flush())
