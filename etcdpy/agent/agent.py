@@ -12,19 +12,22 @@ from typing import Any, Final, TypeAlias
 from cryptography import x509
 
 from etcdpy import __version__
-from etcdpy.agent import addresses, calls, containers, credentials, presence, starting, wire
-from etcdpy.agent.app_files import AppFiles
-from etcdpy.agent.app_issuer import UPGRADE_FIRST
+from etcdpy.agent import addresses, presence, starting
+from etcdpy.agent.applications.files import AppFiles
+from etcdpy.agent.applications.issuer import UPGRADE_FIRST
 from etcdpy.agent.directory import Directory, Role, State, replace_file
-from etcdpy.agent.docker_dns import DockerDns
+from etcdpy.agent.docker import containers
+from etcdpy.agent.docker.dns import DockerDns
 from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
-from etcdpy.agent.member_host import MemberHost, renew_at_start
 from etcdpy.agent.problems import Problem
+from etcdpy.agent.protocol import calls, wire
+from etcdpy.agent.protocol.wire import Message
+from etcdpy.agent.server_host.member_host import MemberHost, renew_at_start
 from etcdpy.agent.starting import Options
 from etcdpy.agent.status import tolerance
 from etcdpy.agent.store import REPORT_TTL, Member, Store
 from etcdpy.agent.tasks import Tasks
-from etcdpy.agent.wire import Message
+from etcdpy.agent.trust import credentials
 from etcdpy.base.pki.certificates import PkiError
 from etcdpy.base.pki.files import read_certificate
 from etcdpy.client import AsyncClient, EtcdError
@@ -327,7 +330,7 @@ class Agent:
         if self._member:
             self._member.renew()
         elif credentials.is_due(present := read_certificate(self._directory.client.certificate)):
-            if problem := starting.why_unusable(self._directory):
+            if problem := credentials.why_unusable(self._directory):
                 self._renewing.report(f"{problem}. {starting.JOIN_AGAIN}")
                 return
             try:

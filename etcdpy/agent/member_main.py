@@ -8,7 +8,7 @@ from pathlib import Path
 
 from etcdpy.__main__ import main
 from etcdpy.agent.directory import Directory
-from etcdpy.agent.routes import Routes
+from etcdpy.agent.member.routes import Routes
 
 if __name__ == "__main__":
     sys.exit(main(sys.argv[2:], Routes(Directory(Path(sys.argv[1]))).connect))

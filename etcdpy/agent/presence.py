@@ -18,13 +18,14 @@ from contextlib import suppress
 from time import monotonic
 from typing import Final
 
-from etcdpy.agent import calls, credentials, wire
 from etcdpy.agent.addresses import AGENT_PORT
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import REMOVED, Duplicate, Removed, Unreachable
-from etcdpy.agent.roster import Host, Roster
+from etcdpy.agent.protocol import calls, wire
+from etcdpy.agent.protocol.wire import Message
 from etcdpy.agent.store import REPORT_TTL, Store
-from etcdpy.agent.wire import Message
+from etcdpy.agent.trust import credentials
+from etcdpy.agent.trust.roster import Host, Roster
 from etcdpy.client import EtcdError
 
 REPORT_SECONDS: Final = REPORT_TTL / 2

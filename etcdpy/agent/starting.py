@@ -18,16 +18,18 @@ from typing import Final, NamedTuple
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from etcdpy.agent import addresses, calls, credentials, presence, wire
+from etcdpy.agent import addresses, presence
 from etcdpy.agent.addresses import Port
 from etcdpy.agent.directory import Directory, Role, State, replace_file
 from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
-from etcdpy.agent.roster import Host, member_addresses, parse_name, read_hosts
+from etcdpy.agent.protocol import calls, wire
 from etcdpy.agent.store import Store
-from etcdpy.agent.tokens import GET_ANOTHER, Token
+from etcdpy.agent.trust import credentials
+from etcdpy.agent.trust.credentials import why_unusable
+from etcdpy.agent.trust.roster import Host, member_addresses, parse_name, read_hosts
+from etcdpy.agent.trust.tokens import GET_ANOTHER, Token
 from etcdpy.base.names import aio
 from etcdpy.base.names.resolver import DnsError
-from etcdpy.base.pki.certificates import PkiError
 from etcdpy.base.pki.files import read_certificate, read_pair
 
 log = logging.getLogger(__name__)
@@ -199,19 +201,6 @@ async def _has_lost_member(directory: Directory, state: State, options: Options,
 def _request(state: State, token: Token, key: ec.EllipticCurvePrivateKey) -> wire.Message:
     host = {"name": state.name, "address": state.address, "key": credentials.signing_request(key)}
     return {"token": token.text, "knows_apps": True, **host}
-
-
-def why_unusable(directory: Directory) -> str:
-    """Empty if the client certificate works."""
-    try:
-        certificate = read_pair(directory.client).certificate
-    except PkiError as error:
-        return str(error)
-    if credentials.is_valid(certificate):
-        return ""
-    begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
-    when = f"expired at {end:%F %R}" if credentials.now() >= end else f"is valid only from {begin:%F %R}"
-    return f"this host's certificate {when} UTC, and its clock says {credentials.now():%F %R}"
 
 
 def _name(directory: Directory, state: State | None, options: Options) -> str:

@@ -8,12 +8,14 @@ from contextlib import suppress
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
-from etcdpy.agent import addresses, calls, firewalls, presence
+from etcdpy.agent import addresses, presence
 from etcdpy.agent.addresses import address_in, peer_url
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import Unreachable
-from etcdpy.agent.roster import Host, hosts_in, read_hosts
+from etcdpy.agent.member import firewalls
+from etcdpy.agent.protocol import calls
 from etcdpy.agent.store import Member, Store
+from etcdpy.agent.trust.roster import Host, hosts_in, read_hosts
 from etcdpy.client import EtcdError
 
 ASK_SECONDS: Final = 3.0

@@ -10,9 +10,9 @@ from contextlib import AbstractAsyncContextManager, suppress
 from typing import Any, Final, NamedTuple, Self
 
 from etcdpy.agent.addresses import address_in, client_url, host_in, peer_url
-from etcdpy.agent.credentials import peer_name
 from etcdpy.agent.directory import Directory
-from etcdpy.agent.roster import Host
+from etcdpy.agent.trust.credentials import peer_name
+from etcdpy.agent.trust.roster import Host
 from etcdpy.client import AsyncClient, EtcdError, KeyExists, KeyNotFound, Unavailable, UnknownOutcome, membership, v3
 
 TOKENS: Final = "/_agent/tokens"

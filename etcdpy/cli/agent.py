@@ -21,19 +21,21 @@ from typing import Any, Final, NamedTuple
 
 import click
 
-from etcdpy.agent import docker_advice, wire
 from etcdpy.agent.addresses import AGENT_PORT, Port, client_url, parse_address
 from etcdpy.agent.agent import Restart, leave_while_stopped, run_agent
-from etcdpy.agent.app_files import files_of
-from etcdpy.agent.apps import parse_app_name, parse_prefix
+from etcdpy.agent.applications.files import files_of
 from etcdpy.agent.directory import Directory, Role, State
-from etcdpy.agent.docker_dns import DockerDns
+from etcdpy.agent.docker import docker_advice
+from etcdpy.agent.docker.dns import DockerDns
 from etcdpy.agent.errors import AgentError, Unreachable
-from etcdpy.agent.roster import parse_name
-from etcdpy.agent.starting import Options, start, why_unusable
+from etcdpy.agent.protocol import wire
+from etcdpy.agent.starting import Options, start
 from etcdpy.agent.status import Status, gather_facts, status_of
 from etcdpy.agent.store import Store
-from etcdpy.agent.tokens import PREFIX, Token, make_token
+from etcdpy.agent.trust.credentials import why_unusable
+from etcdpy.agent.trust.grants import parse_app_name, parse_prefix
+from etcdpy.agent.trust.roster import parse_name
+from etcdpy.agent.trust.tokens import PREFIX, Token, make_token
 from etcdpy.base import extras
 from etcdpy.base.golang.duration import parse_duration
 from etcdpy.base.pki.certificates import PkiError

@@ -9,12 +9,13 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from etcdpy.agent import calls, credentials
 from etcdpy.agent.addresses import client_url, peer_url
-from etcdpy.agent.app_files import files_of
-from etcdpy.agent.apps import grants_in
+from etcdpy.agent.applications.files import files_of
 from etcdpy.agent.errors import AgentError
-from etcdpy.agent.roster import read_hosts
+from etcdpy.agent.protocol import calls
+from etcdpy.agent.trust import credentials
+from etcdpy.agent.trust.grants import grants_in
+from etcdpy.agent.trust.roster import read_hosts
 from etcdpy.base.protocol.methods import METHODS, Who
 from etcdpy.client import EtcdError
 from tests.faults.test_agent_apps import app, are_denied, clients

@@ -13,11 +13,12 @@ from unittest.mock import patch
 
 import pytest
 
-from etcdpy.agent import credentials, wire
 from etcdpy.agent.addresses import client_url, peer_url
-from etcdpy.agent.app_files import AppFiles, files_of
+from etcdpy.agent.applications.files import AppFiles, files_of
+from etcdpy.agent.applications.users import Users
 from etcdpy.agent.errors import AgentError
-from etcdpy.agent.users import Users
+from etcdpy.agent.protocol import wire
+from etcdpy.agent.trust import credentials
 from etcdpy.base.pki.certificates import describe
 from etcdpy.base.pki.files import read_certificate, read_pair
 from etcdpy.client import AsyncClient, EtcdError, PermissionDenied, Unavailable, v3

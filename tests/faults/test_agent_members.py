@@ -7,12 +7,12 @@ from unittest.mock import patch
 
 import pytest
 
-from etcdpy.agent import credentials
 from etcdpy.agent.addresses import client_url
 from etcdpy.agent.agent import leave_while_stopped
 from etcdpy.agent.directory import Role
 from etcdpy.agent.errors import AgentError, Removed
 from etcdpy.agent.store import Store
+from etcdpy.agent.trust import credentials
 from etcdpy.client import EtcdError
 from etcdpy.client.http import Request
 from tests.support.agents import all_know, ask, is_served, new_address, refusal, soon
@@ -77,7 +77,7 @@ def test_an_abandoned_learner_costs_no_quorum_blocks_nobody_and_can_go_on_or_be_
     async def scenario():
         first = await hosts.first()
         token, abandoned = await first.token(member=True), [hosts.new("a"), hosts.new("b")]
-        with patch("etcdpy.agent.supervisor.run_member", never_starts):
+        with patch("etcdpy.agent.member.supervisor.run_member", never_starts):
             for count, host in enumerate(abandoned, 2):
                 await host.launch(join=first.address, token=token)
                 await host.until(lambda count=count: len(first.server.node.membership.members) == count)

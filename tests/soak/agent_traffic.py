@@ -22,7 +22,7 @@ from etcdpy.agent.directory import Directory
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.starting import Options, start
 from etcdpy.agent.status import gather_facts
-from etcdpy.agent.tokens import Token
+from etcdpy.agent.trust.tokens import Token
 from tests.soak import pacing
 from tests.soak.pacing import AgentSettings, Load, Refused
 from tests.soak.traffic import CHECKED_PORT, RegistryTraffic

@@ -19,15 +19,16 @@ import pytest
 from cluster.start.bootstrap import CannotJoin
 from cluster.start.joining import NoPeerAnswers
 from cluster.storage.data_dir import DataDir
-from etcdpy.agent import calls, credentials, wire
 from etcdpy.agent.agent import Restart, run_agent
 from etcdpy.agent.directory import Directory, Role
 from etcdpy.agent.errors import AgentError
-from etcdpy.agent.routes import Routes
+from etcdpy.agent.member.routes import Routes
+from etcdpy.agent.protocol import calls, wire
 from etcdpy.agent.starting import Options, start
 from etcdpy.agent.status import gather_facts, status_of
 from etcdpy.agent.store import Store
-from etcdpy.agent.tokens import make_token
+from etcdpy.agent.trust import credentials
+from etcdpy.agent.trust.tokens import make_token
 from etcdpy.base.names.urls import known_addresses
 from etcdpy.base.pki.files import read_certificate, read_pair
 from etcdpy.client import AsyncClient, EtcdError
@@ -47,8 +48,8 @@ QUICK_AGENT = {
     "agent.APPS_SECONDS": 2.0,
     "agent.FAREWELL_SECONDS": 0.2,
     "presence.START_SECONDS": 1.0,
-    "supervisor.FIRST_BACKOFF_SECONDS": 0.05,
-    "supervisor.would_be_compiled": lambda: False,
+    "member.supervisor.FIRST_BACKOFF_SECONDS": 0.05,
+    "member.supervisor.would_be_compiled": lambda: False,
 }
 
 _numbers = itertools.count()
@@ -165,7 +166,7 @@ class Hosts:
         self.path, self.servers, self._hosts = path, {}, []
         self.docker = path / "docker.sock"
         monkeypatch.setenv("DOCKER_HOST", f"unix://{self.docker}")
-        monkeypatch.setattr("etcdpy.agent.supervisor.run_member", self._run_member)
+        monkeypatch.setattr("etcdpy.agent.member.supervisor.run_member", self._run_member)
         client, peer = free_ports(2)
         for name, value in {**QUICK_AGENT, "addresses.CLIENT_PORT": client, "addresses.PEER_PORT": peer}.items():
             monkeypatch.setattr(f"etcdpy.agent.{name}", value)

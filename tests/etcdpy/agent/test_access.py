@@ -13,10 +13,11 @@ import pytest
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from etcdpy.agent import calls, credentials, wire
 from etcdpy.agent.addresses import AGENT_PORT, client_url, peer_url
 from etcdpy.agent.errors import AgentError, Unreachable
+from etcdpy.agent.protocol import calls, wire
 from etcdpy.agent.store import TOKENS
+from etcdpy.agent.trust import credentials
 from etcdpy.base.pki import certificates
 from etcdpy.base.pki.certificates import Kind, describe
 from etcdpy.base.pki.files import read_pair, write_pair
@@ -207,7 +208,7 @@ def test_a_plain_token_cannot_grow_the_roster_without_limit(hosts, monkeypatch):
         await stays.prepare()
         await hosts.new("member").prepare(join=first.address, token=await first.token(member=True))
 
-    monkeypatch.setattr("etcdpy.agent.roster.MAX_HOSTS", 3)
+    monkeypatch.setattr("etcdpy.agent.trust.roster.MAX_HOSTS", 3)
     hosts.run(scenario())
 
 

@@ -2,9 +2,9 @@
 
 import asyncio
 
-from etcdpy.agent.askers import Askers
-from etcdpy.agent.compose_names import ComposeNames
 from etcdpy.agent.directory import Directory
+from etcdpy.agent.docker.askers import Askers
+from etcdpy.agent.docker.compose_names import ComposeNames
 from etcdpy.registry.containers.container import Container
 from etcdpy.registry.dns.wire import encode_name
 from tests.etcdpy.registry.test_naming import compose
@@ -59,7 +59,7 @@ def test_a_hanging_docker_does_not_hold_up_each_answer(monkeypatch):
         await askers.identify(INSIDE)
         assert askers.identify(INSIDE) is None
 
-    monkeypatch.setattr("etcdpy.agent.askers.WAIT_SECONDS", 0.01)
+    monkeypatch.setattr("etcdpy.agent.docker.askers.WAIT_SECONDS", 0.01)
     asyncio.run(scenario())
 
 

@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 from click.testing import CliRunner
 
-from etcdpy.agent.tokens import Token
+from etcdpy.agent.trust.tokens import Token
 from etcdpy.cli.agent import Servers, _http_address
 from etcdpy.cli.etcdctl import program
 from etcdpy.cli.etcdctl.command import read_options

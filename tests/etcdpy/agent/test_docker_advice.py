@@ -5,8 +5,8 @@ import re
 
 import pytest
 
-from etcdpy.agent.docker_advice import Resolver, advice, problem, resolver_of_host
-from etcdpy.agent.projects import Projects
+from etcdpy.agent.docker.docker_advice import Resolver, advice, problem, resolver_of_host
+from etcdpy.agent.docker.projects import Projects
 from etcdpy.registry.containers.container import Container, Port
 from etcdpy.registry.dns import upstreams
 from etcdpy.registry.dns.address import Address

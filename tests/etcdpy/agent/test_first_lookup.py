@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import dns.message
 
 from etcdpy.agent.directory import Directory
-from etcdpy.agent.docker_dns import DockerDns
+from etcdpy.agent.docker.dns import DockerDns
 from etcdpy.registry.containers.container import read_container
 from etcdpy.registry.dns.responder import Responder
 from etcdpy.registry.dns.server import Server

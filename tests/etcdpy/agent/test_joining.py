@@ -12,11 +12,12 @@ from unittest.mock import patch
 
 import pytest
 
-from etcdpy.agent import addresses, credentials, directory, starting
-from etcdpy.agent.agent_port import AgentPort
+from etcdpy.agent import addresses, directory, starting
 from etcdpy.agent.directory import Role
 from etcdpy.agent.errors import AgentError
-from etcdpy.agent.roster import read_hosts
+from etcdpy.agent.server_host.agent_port import AgentPort
+from etcdpy.agent.trust import credentials
+from etcdpy.agent.trust.roster import read_hosts
 from etcdpy.base.pki.files import read_pair
 from etcdpy.registry.dns.address import Address
 from tests.support.agents import SECONDS, new_address, refusal
@@ -131,7 +132,7 @@ def test_a_start_that_is_killed_at_any_write_goes_on(hosts, kind):
             except Killed:
                 state = await host.prepare()
             assert state.role == (Role.FOUNDER if kind == "init" else Role.LEARNER)
-            assert starting.why_unusable(host.directory) == ""
+            assert credentials.why_unusable(host.directory) == ""
             assert read_pair(host.directory.authority)
             if kind != "init":
                 ids = [one.id for one in read_hosts(first.directory.roster) if one.name == host.name]

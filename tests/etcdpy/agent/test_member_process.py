@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.agent.directory import Directory, Role, State
-from etcdpy.agent.member_process import environment_of, flags_of
+from etcdpy.agent.member.process import environment_of, flags_of
 from etcdpy.base.names.urls import known_addresses
 from etcdpy.server.config.config import Machine, parse
 

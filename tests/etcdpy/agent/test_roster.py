@@ -4,10 +4,10 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.tls.revocations import Revocations
-from etcdpy.agent import credentials
 from etcdpy.agent.directory import Directory
 from etcdpy.agent.errors import AgentError
-from etcdpy.agent.roster import REMEMBERED_SECONDS, Host, Roster
+from etcdpy.agent.trust import credentials
+from etcdpy.agent.trust.roster import REMEMBERED_SECONDS, Host, Roster
 from etcdpy.base.pki.certificates import make_authority
 
 AUTHORITY = make_authority("a", credentials.AUTHORITY_PERIOD)
@@ -22,7 +22,7 @@ def _without_fsync(monkeypatch):
 @pytest.fixture(autouse=True)
 def uptime(monkeypatch):
     clock = SimpleNamespace(seconds=0.0)
-    monkeypatch.setattr("etcdpy.agent.roster.monotonic", lambda: clock.seconds)
+    monkeypatch.setattr("etcdpy.agent.trust.roster.monotonic", lambda: clock.seconds)
     return clock
 
 

@@ -9,10 +9,11 @@ from unittest.mock import Mock, patch
 import pytest
 from cryptography import x509
 
-from etcdpy.agent import addresses, credentials
-from etcdpy.agent.agent_port import AgentPort
+from etcdpy.agent import addresses
 from etcdpy.agent.errors import AgentError
+from etcdpy.agent.server_host.agent_port import AgentPort
 from etcdpy.agent.store import REPORTS
+from etcdpy.agent.trust import credentials
 from etcdpy.base.pki.files import read_certificate
 from etcdpy.client import KeyNotFound
 from etcdpy.client.tls import make_context

@@ -1,9 +1,9 @@
 import pytest
 
 from etcdpy.agent.addresses import peer_url
-from etcdpy.agent.roster import Host
 from etcdpy.agent.status import Facts, status_of
 from etcdpy.agent.store import Member
+from etcdpy.agent.trust.roster import Host
 
 
 def member(number, *, has_started=True, is_learner=False):

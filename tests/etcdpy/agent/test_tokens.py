@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
-from etcdpy.agent.credentials import AUTHORITY_PERIOD
 from etcdpy.agent.errors import AgentError
-from etcdpy.agent.tokens import Token, make_token, verify_token
+from etcdpy.agent.trust.credentials import AUTHORITY_PERIOD
+from etcdpy.agent.trust.tokens import Token, make_token, verify_token
 from etcdpy.base.pki.certificates import make_authority
 
 AUTHORITY = make_authority("a", AUTHORITY_PERIOD)

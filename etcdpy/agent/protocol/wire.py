@@ -23,16 +23,17 @@ from typing import Any, Final, TypeAlias
 from cryptography import x509
 
 from etcdpy.agent.addresses import AGENT_PORT
-from etcdpy.agent.credentials import ROOT
 from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
+from etcdpy.agent.trust.credentials import ROOT
 from etcdpy.base.golang.openssl import describe
+from etcdpy.base.moved import logger_name
 from etcdpy.base.names import aio
 from etcdpy.base.pki import certificates
 from etcdpy.base.pki.files import FILE_MODE
 from etcdpy.client import EtcdError
 from etcdpy.registry.instance import with_port
 
-log = logging.getLogger(__name__)
+log = logging.getLogger(logger_name(__name__))
 
 Message: TypeAlias = dict[str, Any]
 Handler: TypeAlias = Callable[[Message, x509.Certificate | None], Awaitable[Message]]

@@ -18,9 +18,9 @@ from pathlib import Path
 from time import monotonic
 from typing import Any, Final, NamedTuple
 
-from etcdpy.agent import credentials
 from etcdpy.agent.directory import Directory, State, replace_file
 from etcdpy.agent.errors import AgentError
+from etcdpy.agent.trust import credentials
 from etcdpy.base.pki.certificates import MAX_COMMON_NAME, KeyPair
 
 LONGEST_NAME: Final = MAX_COMMON_NAME - len(credentials.PLAIN_PREFIX)

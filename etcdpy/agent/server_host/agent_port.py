@@ -23,21 +23,25 @@ from typing import Final
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from etcdpy.agent import calls, credentials, firewalls, presence, wire
+from etcdpy.agent import presence
 from etcdpy.agent.addresses import AGENT_PORT, parse_address
-from etcdpy.agent.app_issuer import UPGRADE_FIRST, AppIssuer
-from etcdpy.agent.apps import grants_in
+from etcdpy.agent.applications.issuer import UPGRADE_FIRST, AppIssuer
+from etcdpy.agent.applications.users import Users
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import REMOVED, AgentError, Removed
-from etcdpy.agent.roster import Roster, hosts_in, member_addresses, parse_name
+from etcdpy.agent.member import firewalls
+from etcdpy.agent.protocol import calls, wire
+from etcdpy.agent.protocol.wire import Message
 from etcdpy.agent.store import Store
-from etcdpy.agent.tokens import Token, verify_token
-from etcdpy.agent.users import Users
-from etcdpy.agent.wire import Message
+from etcdpy.agent.trust import credentials
+from etcdpy.agent.trust.grants import grants_in
+from etcdpy.agent.trust.roster import Roster, hosts_in, member_addresses, parse_name
+from etcdpy.agent.trust.tokens import Token, verify_token
+from etcdpy.base.moved import logger_name
 from etcdpy.base.pki.certificates import KeyPair, describe
 from etcdpy.registry.dns.address import Address
 
-log = logging.getLogger(__name__)
+log = logging.getLogger(logger_name(__name__))
 
 NO_GENERATION: Final = -1
 MOST_PROBES: Final = 16

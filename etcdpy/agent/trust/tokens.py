@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Final, Self
 
-from etcdpy.agent.credentials import fingerprint
 from etcdpy.agent.errors import AgentError
+from etcdpy.agent.trust.credentials import fingerprint
 from etcdpy.base.pki.certificates import KeyPair
 
 PREFIX: Final = "etcdpy1-"

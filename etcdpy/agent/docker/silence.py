@@ -15,14 +15,15 @@ from contextlib import closing, suppress
 from posixpath import basename
 from typing import Final
 
-from etcdpy.agent.containers import witness_of
+from etcdpy.agent.docker.containers import witness_of
 from etcdpy.agent.store import REPORTS
+from etcdpy.base.moved import logger_name
 from etcdpy.client import AsyncClient, CompareFailed, EtcdError, Event, KeyNotFound, Node, NotADirectory
 from etcdpy.registry.containers.leftovers import read_claims
 from etcdpy.registry.following import Following
 from etcdpy.registry.formats import SERVICES, read
 
-log = logging.getLogger(__name__)
+log = logging.getLogger(logger_name(__name__))
 
 BATCH: Final = 32
 

@@ -12,10 +12,10 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final
 
-from etcdpy.agent import credentials
 from etcdpy.agent.directory import Directory
 from etcdpy.agent.errors import AgentError
-from etcdpy.agent.roster import read_hosts
+from etcdpy.agent.trust import credentials
+from etcdpy.agent.trust.roster import read_hosts
 from etcdpy.base.names.resolver import DnsError
 
 NOT_ADMITTED: Final = "this host has a new address, and no other agent has confirmed yet that it is not a copy"

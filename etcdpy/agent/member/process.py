@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final
 
 from etcdpy.agent.addresses import client_url, peer_url
-from etcdpy.agent.credentials import PEER
 from etcdpy.agent.directory import Directory, Role, State
+from etcdpy.agent.trust.credentials import PEER
 from etcdpy.base import compiled
 
 STOP_SECONDS: Final = 15.0
@@ -69,7 +69,7 @@ def environment_of(flags: Mapping[str, object], inherited: Mapping[str, str]) ->
 
 async def run_member(directory: Directory, flags: Mapping[str, object]) -> int:
     """Returns the exit code. If this is cancelled, the member stops cleanly first."""
-    launcher = (sys.executable, "-I", "-S", str(Path(__file__).with_name("launcher.py")), str(os.getpid()))
+    launcher = (sys.executable, "-I", "-S", str(Path(__file__).parents[1] / "launcher.py"), str(os.getpid()))
     program = (sys.executable, "-P", "-X", "utf8", "-m", "etcdpy.agent.member_main", str(directory.path))
     member = (*program, *(f"--{name}={value}" for name, value in flags.items()))
     process = await asyncio.create_subprocess_exec(

@@ -15,7 +15,7 @@ from ipaddress import ip_address, ip_network
 from time import monotonic
 from typing import Any, Final
 
-from etcdpy.agent.projects import Projects
+from etcdpy.agent.docker.projects import Projects
 from etcdpy.registry.containers.container import Container
 from etcdpy.registry.containers.daemon import FAILURES, Daemon
 from etcdpy.registry.containers.names import COMPOSE, compose_service

@@ -19,15 +19,16 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from etcdpy.agent import credentials
-from etcdpy.agent.apps import parse_app_name
 from etcdpy.agent.directory import Directory, replace_file
 from etcdpy.agent.errors import AgentError, Unreachable
 from etcdpy.agent.problems import Problem
-from etcdpy.agent.wire import Message
+from etcdpy.agent.protocol.wire import Message
+from etcdpy.agent.trust import credentials
+from etcdpy.agent.trust.grants import parse_app_name
+from etcdpy.base.moved import logger_name
 from etcdpy.base.pki.files import DIRECTORY_MODE, PairFiles
 
-log = logging.getLogger(__name__)
+log = logging.getLogger(logger_name(__name__))
 
 OPEN_FOLDER: Final = 0o755
 OPEN_FILE: Final = 0o644

@@ -12,12 +12,12 @@ from contextlib import suppress
 from time import monotonic
 from typing import Any, Final
 
-from etcdpy.agent import docker_advice
-from etcdpy.agent.askers import MOST_CLIENTS, Askers, is_in_network
-from etcdpy.agent.compose_names import ComposeNames
-from etcdpy.agent.containers import docker_url
 from etcdpy.agent.directory import Directory, replace_file
-from etcdpy.agent.docker_advice import Resolver
+from etcdpy.agent.docker import docker_advice
+from etcdpy.agent.docker.askers import MOST_CLIENTS, Askers, is_in_network
+from etcdpy.agent.docker.compose_names import ComposeNames
+from etcdpy.agent.docker.containers import docker_url
+from etcdpy.agent.docker.docker_advice import Resolver
 from etcdpy.agent.problems import Problem
 from etcdpy.registry.containers.container import Container
 from etcdpy.registry.containers.daemon import FAILURES, Daemon, StaleSocket, connect

@@ -17,11 +17,12 @@ from typing import Final
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 
-from etcdpy.agent import credentials, wire
 from etcdpy.agent.directory import Directory
 from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
-from etcdpy.agent.tokens import GET_ANOTHER, Token
-from etcdpy.agent.wire import Message
+from etcdpy.agent.protocol import wire
+from etcdpy.agent.protocol.wire import Message
+from etcdpy.agent.trust import credentials
+from etcdpy.agent.trust.tokens import GET_ANOTHER, Token
 from etcdpy.base.pki.certificates import CLOCK_SKEW
 
 CALL_SECONDS: Final = 3.0

@@ -12,21 +12,22 @@ from typing import Final
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from etcdpy.agent import credentials
-from etcdpy.agent.apps import Grant, Rights, grants_in, parse_app_name, parse_prefix
+from etcdpy.agent.applications.users import GUEST, HOSTS, Accounts, Users
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import AgentError
-from etcdpy.agent.roster import Roster
+from etcdpy.agent.member.supervisor import are_all_upgraded
+from etcdpy.agent.protocol.wire import Message
 from etcdpy.agent.store import Store
-from etcdpy.agent.supervisor import are_all_upgraded
-from etcdpy.agent.users import GUEST, HOSTS, Accounts, Users
-from etcdpy.agent.wire import Message
+from etcdpy.agent.trust import credentials
+from etcdpy.agent.trust.grants import Grant, Rights, grants_in, parse_app_name, parse_prefix
+from etcdpy.agent.trust.roster import Roster
+from etcdpy.base.moved import logger_name
 from etcdpy.base.pki.certificates import KeyPair
 from etcdpy.base.pki.files import read_certificate
 from etcdpy.client import EtcdError
 from etcdpy.server.login.applications import application_of
 
-log = logging.getLogger(__name__)
+log = logging.getLogger(logger_name(__name__))
 
 MOST_OF_HOST: Final = 200
 """So that one host can't fill the roster."""

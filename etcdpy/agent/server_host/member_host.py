@@ -9,24 +9,27 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from etcdpy.agent import credentials, firewalls, presence
-from etcdpy.agent.agent_port import AgentPort
-from etcdpy.agent.apps import grants_in
+from etcdpy.agent import presence
 from etcdpy.agent.directory import Directory, Role, State
+from etcdpy.agent.docker.silence import SilentHosts
 from etcdpy.agent.errors import AgentError
+from etcdpy.agent.member import firewalls
+from etcdpy.agent.member.supervisor import Supervisor
 from etcdpy.agent.problems import Problem
-from etcdpy.agent.roster import Roster
-from etcdpy.agent.silence import SilentHosts
-from etcdpy.agent.starting import why_unusable
+from etcdpy.agent.protocol.wire import Message
+from etcdpy.agent.server_host.agent_port import AgentPort
 from etcdpy.agent.store import Member, Store
-from etcdpy.agent.supervisor import Supervisor
 from etcdpy.agent.tasks import Tasks
-from etcdpy.agent.wire import Message
+from etcdpy.agent.trust import credentials
+from etcdpy.agent.trust.credentials import why_unusable
+from etcdpy.agent.trust.grants import grants_in
+from etcdpy.agent.trust.roster import Roster
+from etcdpy.base.moved import logger_name
 from etcdpy.base.pki.certificates import PkiError
 from etcdpy.base.pki.files import read_pair
 from etcdpy.client import EtcdError
 
-log = logging.getLogger(__name__)
+log = logging.getLogger(logger_name(__name__))
 
 RESTART_SECONDS: Final = 300.0
 """A member may have much data to load."""

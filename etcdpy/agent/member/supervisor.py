@@ -18,16 +18,19 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from etcdpy.agent import calls, credentials, presence
+from etcdpy.agent import presence
 from etcdpy.agent.addresses import peer_url
 from etcdpy.agent.directory import Directory, Role, State
-from etcdpy.agent.member_process import flags_of, run_member, would_be_compiled
+from etcdpy.agent.member.process import flags_of, run_member, would_be_compiled
 from etcdpy.agent.problems import Problem
-from etcdpy.agent.roster import Host
+from etcdpy.agent.protocol import calls
 from etcdpy.agent.store import Member, Store
+from etcdpy.agent.trust import credentials
+from etcdpy.agent.trust.roster import Host
+from etcdpy.base.moved import logger_name
 from etcdpy.client import EtcdError
 
-log = logging.getLogger(__name__)
+log = logging.getLogger(logger_name(__name__))
 
 FIRST_BACKOFF_SECONDS: Final = 0.5
 LONGEST_BACKOFF_SECONDS: Final = 15.0

@@ -134,6 +134,19 @@ def is_valid(certificate: x509.Certificate) -> bool:
     return certificate.not_valid_before_utc <= now() < certificate.not_valid_after_utc
 
 
+def why_unusable(directory: Directory) -> str:
+    """Empty if the client certificate works."""
+    try:
+        certificate = read_pair(directory.client).certificate
+    except PkiError as error:
+        return str(error)
+    if is_valid(certificate):
+        return ""
+    begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    when = f"expired at {end:%F %R}" if now() >= end else f"is valid only from {begin:%F %R}"
+    return f"this host's certificate {when} UTC, and its clock says {now():%F %R}"
+
+
 def is_due(certificate: x509.Certificate) -> bool:
     """Also if it is from the future, because a clock was wrong."""
     return not is_valid(certificate) or abs(now() + LIFETIME - certificate.not_valid_after_utc) > RENEW_AFTER

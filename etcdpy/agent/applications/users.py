@@ -14,10 +14,10 @@ import secrets
 from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
-from etcdpy.agent.apps import Rights, grants_in
-from etcdpy.agent.credentials import PLAIN_PREFIX, ROOT
-from etcdpy.agent.roster import Host, Roster
 from etcdpy.agent.store import Store
+from etcdpy.agent.trust.credentials import PLAIN_PREFIX, ROOT
+from etcdpy.agent.trust.grants import Rights, grants_in
+from etcdpy.agent.trust.roster import Host, Roster
 from etcdpy.client import EtcdError, Unavailable, cluster
 from etcdpy.client.v3.values import key_range
 from etcdpy.server.login.applications import ID_DIGITS

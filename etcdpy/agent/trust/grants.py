@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from etcdpy.agent.roster import APP_ROW, Host
+from etcdpy.agent.trust.roster import APP_ROW, Host
 from etcdpy.server.login.applications import user_of
 
 LONGEST_NAME: Final = 40

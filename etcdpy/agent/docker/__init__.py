@@ -1,0 +1,1 @@
+"""Service discovery for this host's containers: their registration, and DNS for them."""

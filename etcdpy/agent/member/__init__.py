@@ -1,0 +1,1 @@
+"""Runs this host's member, and connects it to its peers."""

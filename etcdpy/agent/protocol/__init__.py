@@ -1,0 +1,1 @@
+"""The calls between agents, and from a command to its agent."""

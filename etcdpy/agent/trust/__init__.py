@@ -1,0 +1,1 @@
+"""Who belongs to the cluster: certificates, join tokens, and the roster of hosts and grants."""
