@@ -25,7 +25,8 @@ from etcdpy.agent.protocol import calls, wire
 from etcdpy.agent.protocol.wire import Message
 from etcdpy.agent.store import REPORT_TTL, Store
 from etcdpy.agent.trust import credentials
-from etcdpy.agent.trust.roster import Host, Roster
+from etcdpy.agent.trust.entries import Host
+from etcdpy.agent.trust.roster import Roster
 from etcdpy.client import EtcdError
 
 REPORT_SECONDS: Final = REPORT_TTL / 2

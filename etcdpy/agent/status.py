@@ -15,7 +15,8 @@ from etcdpy.agent.errors import Unreachable
 from etcdpy.agent.member import firewalls
 from etcdpy.agent.protocol import calls
 from etcdpy.agent.store import Member, Store
-from etcdpy.agent.trust.roster import Host, hosts_in, read_hosts
+from etcdpy.agent.trust.entries import Host, from_row
+from etcdpy.agent.trust.roster import read_hosts
 from etcdpy.client import EtcdError
 
 ASK_SECONDS: Final = 3.0
@@ -178,7 +179,8 @@ async def _hosts(directory: Directory, state: State) -> list[Host]:
         return [host._replace(address=state.address) if host.name == state.name else host for host in hosts]
     with suppress(Unreachable):
         request = {"call": "hosts", "address": state.address, "claims": False}
-        return hosts_in((await calls.ask_any(directory, state.voters, request))["hosts"])
+        rows = (await calls.ask_any(directory, state.voters, request))["hosts"]
+        return [entry for entry in map(from_row, rows) if isinstance(entry, Host)]
     return [Host("", 0, 0, state.name, state.address)]
 
 

@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple, Self
 from etcdpy.agent.addresses import address_in, client_url, host_in, peer_url
 from etcdpy.agent.directory import Directory
 from etcdpy.agent.trust.credentials import peer_name
-from etcdpy.agent.trust.roster import Host
+from etcdpy.agent.trust.entries import Host
 from etcdpy.client import AsyncClient, EtcdError, KeyExists, KeyNotFound, Unavailable, UnknownOutcome, membership, v3
 
 TOKENS: Final = "/_agent/tokens"

@@ -14,8 +14,8 @@ from etcdpy.agent.applications.files import files_of
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.protocol import calls
 from etcdpy.agent.trust import credentials
-from etcdpy.agent.trust.grants import grants_in
-from etcdpy.agent.trust.roster import read_hosts
+from etcdpy.agent.trust.grants import Grant
+from etcdpy.agent.trust.roster import read_entries
 from etcdpy.base.protocol.methods import METHODS, Who
 from etcdpy.client import EtcdError
 from tests.faults.test_agent_apps import app, are_denied, clients
@@ -178,7 +178,8 @@ def test_an_agent_that_is_cut_off_brings_no_removed_user_back(hosts, monkeypatch
         assert [user for user in users if "shop" in user or "plain" in user] == []
         files = kept / "client.pem", kept / "client-key.pem"
         assert not await is_served(client_url(second.address), kept / "ca.pem", files)
-        assert [one.name for one in grants_in(read_hosts(second.directory.roster)) if one.is_removed] == ["shop"]
+        grants = [one for one in read_entries(second.directory.roster) if isinstance(one, Grant)]
+        assert [one.name for one in grants if one.is_removed] == ["shop"]
 
     hosts.run(scenario())
 
@@ -263,14 +264,14 @@ def test_no_other_host_changes_a_grant_or_an_address(hosts):
         first = await hosts.first()
         plain = await hosts.join("plain", first)
         await app(first, "add shop --prefix /shop/")
-        rows = {row.name: row for row in read_hosts(first.directory.roster)}
-        moved = [row._replace(version=9, address=plain.address) for row in (rows["first"], rows["app:shop"])]
+        rows = {row.name: row for row in read_entries(first.directory.roster)}
+        moved = [[rows["first"].id, 0, 9, "first", plain.address], [rows["shop"].id, 0, 9, "app:shop", plain.address]]
         with pytest.raises(AgentError, match="may not"):
             await ask(plain, first, call="exchange", hosts=moved)
         await ask(plain, first, call="hosts", address=plain.address, name="first", id=rows["first"].id)
         # An agent of 0.6.0 takes an application for a host, and lets it set its address.
         await ask(first, first, call="exchange", hosts=moved[1:])
-        assert {*read_hosts(first.directory.roster)} == {*rows.values()}
+        assert {*read_entries(first.directory.roster)} == {*rows.values()}
 
     hosts.run(scenario())
 

@@ -19,7 +19,7 @@ from etcdpy.agent.member.supervisor import are_all_upgraded
 from etcdpy.agent.protocol.wire import Message
 from etcdpy.agent.store import Store
 from etcdpy.agent.trust import credentials
-from etcdpy.agent.trust.grants import Grant, Rights, grants_in, parse_app_name, parse_prefix
+from etcdpy.agent.trust.grants import Grant, Rights, parse_app_name, parse_prefix
 from etcdpy.agent.trust.roster import Roster
 from etcdpy.base.moved import logger_name
 from etcdpy.base.pki.certificates import KeyPair
@@ -54,7 +54,7 @@ class AppIssuer:
 
     @property
     def _grants(self) -> list[Grant]:
-        return [grant for grant in grants_in(self.roster.hosts) if not grant.is_removed]
+        return [grant for grant in self.roster.grants if not grant.is_removed]
 
     async def respond(self, request: Message, host: str, user: str) -> Message:
         """`host` is the id of the caller, and `user` its common name."""
@@ -63,7 +63,7 @@ class AppIssuer:
         if request["call"] == "renew_app":
             return self._renew(x509.load_pem_x509_certificate(request["certificate"].encode()), host)
         rows = [(one.name, one.rights.prefix, one.rights.access, self.roster.name_of(one.host)) for one in self._grants]
-        removed = [one.id for one in grants_in(self.roster.hosts) if one.is_removed and one.host == host]
+        removed = [one.id for one in self.roster.grants if one.is_removed and one.host == host]
         return {"apps": sorted(rows), "removed_ids": removed}
 
     async def _add(self, request: Message, host: str, user: str) -> Message:
@@ -81,7 +81,7 @@ class AppIssuer:
             )
         await self.exchange()
         self._refuse_conflict(grant)
-        self.roster.merge([grant.row])
+        self.roster.merge([grant])
         await self.exchange()
         await self.users.reconcile()
         self._refuse_conflict(grant)  # the store may have told of its removal
@@ -101,7 +101,7 @@ class AppIssuer:
                 )
         if grant in grants:
             return
-        if any(row.id == grant.id for row in self.roster.hosts):
+        if any(entry.id == grant.id for entry in self.roster.entries):
             raise AgentError(f"this key has had another use. Delete apps/{grant.name} in the agent's directory")
         if sum(other.host == grant.host for other in grants) >= MOST_OF_HOST:
             raise AgentError(f"this host has {MOST_OF_HOST} applications, which is its limit. Remove some")
@@ -127,7 +127,7 @@ class AppIssuer:
     async def remove(self, name: str) -> str:
         """The CRL refuses new connections, and open ones end with their user, even if the roster has lost it."""
         await self.exchange()
-        known = [grant for grant in grants_in(self.roster.hosts) if grant.name == name]
+        known = [grant for grant in self.roster.grants if grant.name == name]
         for grant in known:
             self.roster.remove(grant.id)
         await self.exchange()

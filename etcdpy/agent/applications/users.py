@@ -16,8 +16,9 @@ from typing import Final, NamedTuple
 
 from etcdpy.agent.store import Store
 from etcdpy.agent.trust.credentials import PLAIN_PREFIX, ROOT
-from etcdpy.agent.trust.grants import Rights, grants_in
-from etcdpy.agent.trust.roster import Host, Roster
+from etcdpy.agent.trust.entries import Host
+from etcdpy.agent.trust.grants import Grant, Rights
+from etcdpy.agent.trust.roster import Roster
 from etcdpy.client import EtcdError, Unavailable, cluster
 from etcdpy.client.v3.values import key_range
 from etcdpy.server.login.applications import ID_DIGITS
@@ -99,7 +100,7 @@ class Users:
 
     async def reconcile_after_join(self) -> None:
         """The roster forgets its last application after two years, but the users stay."""
-        if grants_in(self._roster.hosts) or HOSTS in (await self._v3.call("Auth.RoleList")).get("roles", ()):
+        if self._roster.grants or HOSTS in (await self._v3.call("Auth.RoleList")).get("roles", ()):
             await self.reconcile()
 
     async def reconcile(self, also_removed: Collection[str] = ()) -> None:
@@ -116,37 +117,40 @@ class Users:
 
     async def _reconcile(self, also_removed: Collection[str]) -> None:
         found = await self.read()
-        for grant in grants_in(self._roster.hosts):
+        for grant in self._roster.grants:
             if not grant.is_removed and _tombstone(grant.id) in found.tombstones:
                 self._roster.remove(grant.id)
-        rows = self._roster.hosts
-        await self._delete_removed(rows, also_removed, found)
-        await self._add_present(rows, found)
+        hosts, grants = self._roster.hosts, self._roster.grants
+        await self._delete_removed(hosts, grants, also_removed, found)
+        await self._add_present(hosts, grants, found)
 
-    async def _delete_removed(self, rows: Collection[Host], also_removed: Collection[str], found: Accounts) -> None:
-        grants, names = grants_in(rows), found.names
-        removed = [row.id for row in rows if row.removed_for and (row.owner or PLAIN_PREFIX + row.name in names)]
+    async def _delete_removed(
+        self, hosts: Collection[Host], grants: Collection[Grant], also_removed: Collection[str], found: Accounts
+    ) -> None:
+        names = found.names
+        removed = [host.id for host in hosts if host.removed_for and PLAIN_PREFIX + host.name in names]
+        removed += [grant.id for grant in grants if grant.is_removed]
         await self._add_tombstones([*removed, *(user[-ID_DIGITS:] for user in also_removed)], found)
         for name in {*also_removed, *(grant.user for grant in grants if grant.is_removed)}:
             await self._remove_role(name, found)
             # Without its user, a request that is under way would be v2's guest.
             await self._remove_user(name, found, keeps_v2=found.has_open_guest)
-        hosts = {PLAIN_PREFIX + row.name for row in rows if row.is_present}
-        for name in {PLAIN_PREFIX + row.name for row in rows if row.removed_for} - hosts:
+        present = {PLAIN_PREFIX + host.name for host in hosts if host.is_present}
+        for name in {PLAIN_PREFIX + host.name for host in hosts if host.removed_for} - present:
             if await self._v3_roles_of(name, found) == {HOSTS}:
                 await self._v3.call("Auth.UserDelete", name=name)
             if [*found.v2_users.get(name, ())] == [HOSTS]:
                 await self._v2.users.remove(name)
 
-    async def _add_present(self, rows: Collection[Host], found: Accounts) -> None:
-        present = [grant for grant in grants_in(rows) if not grant.is_removed]
+    async def _add_present(self, hosts: Collection[Host], grants: Collection[Grant], found: Accounts) -> None:
+        present = [grant for grant in grants if not grant.is_removed]
         if not present and HOSTS not in found.v3_roles:
             return
         await self._add_role(HOSTS, ALL_KEYS, found)
-        for row in rows:
+        for host in hosts:
             # A host stays in the roster: while users are disabled, any other could write its tombstone.
-            if row.is_present and _tombstone(row.id) not in found.tombstones:
-                await self._add_user(PLAIN_PREFIX + row.name, HOSTS, found)
+            if host.is_present and _tombstone(host.id) not in found.tombstones:
+                await self._add_user(PLAIN_PREFIX + host.name, HOSTS, found)
         for grant in present:
             await self._add_role(grant.user, grant.rights, found)
             await self._add_user(grant.user, grant.user, found)

@@ -26,7 +26,7 @@ from etcdpy.agent.problems import Problem
 from etcdpy.agent.protocol import calls
 from etcdpy.agent.store import Member, Store
 from etcdpy.agent.trust import credentials
-from etcdpy.agent.trust.roster import Host
+from etcdpy.agent.trust.entries import Host
 from etcdpy.base.moved import logger_name
 from etcdpy.client import EtcdError
 

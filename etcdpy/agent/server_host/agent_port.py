@@ -34,8 +34,8 @@ from etcdpy.agent.protocol import calls, wire
 from etcdpy.agent.protocol.wire import Message
 from etcdpy.agent.store import Store
 from etcdpy.agent.trust import credentials
-from etcdpy.agent.trust.grants import grants_in
-from etcdpy.agent.trust.roster import Roster, hosts_in, member_addresses, parse_name
+from etcdpy.agent.trust.entries import from_row, to_row
+from etcdpy.agent.trust.roster import Roster, member_addresses, parse_name
 from etcdpy.agent.trust.tokens import Token, verify_token
 from etcdpy.base.moved import logger_name
 from etcdpy.base.pki.certificates import KeyPair, describe
@@ -91,9 +91,9 @@ class AgentPort:
 
     async def exchange(self, others: Iterable[str] | None = None) -> list[str]:
         """Exchanges the roster, by default with all other hosts that have a member. Returns those that are up."""
-        request = {"call": "exchange", "hosts": self._roster.hosts}
+        request = {"call": "exchange", "hosts": [*map(to_row, self._roster.entries)]}
         responses = await calls.ask_all(self._directory, self.others if others is None else others, request)
-        self._roster.merge(host for response in responses.values() for host in hosts_in(response["hosts"]))
+        self._roster.merge(host for response in responses.values() for host in map(from_row, response["hosts"]))
         return [*responses]
 
     async def respond(self, request: Message, caller: x509.Certificate | None) -> Message:
@@ -149,8 +149,8 @@ class AgentPort:
                 await self.exchange()
                 return {}
             case "exchange", True:
-                self._roster.merge(hosts_in(request["hosts"]))
-                return {"hosts": self._roster.hosts}
+                self._roster.merge(map(from_row, request["hosts"]))
+                return {"hosts": [*map(to_row, self._roster.entries)]}
         raise AgentError("this host may not make this call")
 
     async def _record_address(self, id: str, request: Message, *, has_member: bool) -> None:
@@ -179,7 +179,7 @@ class AgentPort:
             self._roster.refuse_if_full(id)
             if not self._roster.get(id):
                 await self._refuse_administrator(name)
-        elif not request.get("knows_apps") and any(not one.is_removed for one in grants_in(self._roster.hosts)):
+        elif not request.get("knows_apps") and any(not one.is_removed for one in self._roster.grants):
             raise AgentError(UPGRADE_FIRST)  # an agent of 0.6.0 would take an application for a host
         for member in await self._store.members() if token.is_for_member else ():
             if member.name not in ("", name) and member.address == address:
@@ -219,7 +219,10 @@ class AgentPort:
             **self._members(),
         }
         if token.is_for_member:
-            response |= {"authority_key": credentials.text_of_key(self._authority.key), "hosts": self._roster.hosts}
+            response |= {
+                "authority_key": credentials.text_of_key(self._authority.key),
+                "hosts": [*map(to_row, self._roster.entries)],
+            }
         return response
 
 

@@ -22,7 +22,6 @@ from etcdpy.agent.store import Member, Store
 from etcdpy.agent.tasks import Tasks
 from etcdpy.agent.trust import credentials
 from etcdpy.agent.trust.credentials import why_unusable
-from etcdpy.agent.trust.grants import grants_in
 from etcdpy.agent.trust.roster import Roster
 from etcdpy.base.moved import logger_name
 from etcdpy.base.pki.certificates import PkiError
@@ -116,7 +115,7 @@ class MemberHost:
     async def reconcile_users(self) -> None:
         """A cluster that never had an application is not even asked."""
         try:
-            if grants_in(self._roster.hosts):
+            if self._roster.grants:
                 await self.port.users.reconcile()
             self._updating_users.clear()
         except (EtcdError, OSError) as error:

@@ -3,16 +3,14 @@
 Each host on which it was added has its own key for it, and so its own *grant*. The name of the grant's user contains
 the id of that key. So a later application with the same name brings no earlier certificate back to life.
 
-Grants are rows of the roster, like hosts. So no write to the store and no restore can create one or undo its removal,
+Grants are in the roster, like hosts. So no write to the store and no restore can create one or undo its removal,
 and the CRL has the removed ones."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from etcdpy.agent.trust.roster import APP_ROW, Host
 from etcdpy.server.login.applications import user_of
 
 LONGEST_NAME: Final = 40
@@ -37,24 +35,16 @@ class Grant(NamedTuple):
     host: str
     """The id of the host that has the key."""
     rights: Rights
-    is_removed: bool = False
+    removed_for: float = 0
+    """The age of its removal in seconds, or 0."""
 
     @property
     def user(self) -> str:
         return user_of(self.name, self.id)
 
     @property
-    def row(self) -> Host:
-        return Host(self.id, 0, 1, APP_ROW + self.name, f"{self.host} {self.rights.access} {self.rights.prefix}")
-
-
-def grants_in(rows: Iterable[Host]) -> list[Grant]:
-    grants = []
-    for row in (row for row in rows if row.owner):
-        host, access, prefix = row.address.split(" ", 2)
-        rights = Rights(prefix, is_read_only=access != "read-write")
-        grants.append(Grant(row.id, row.name.removeprefix(APP_ROW), host, rights, bool(row.removed_for)))
-    return grants
+    def is_removed(self) -> bool:
+        return bool(self.removed_for)
 
 
 def parse_app_name(text: str) -> str:

@@ -1,3 +1,4 @@
+import json
 import random
 from types import SimpleNamespace
 
@@ -7,7 +8,9 @@ from cluster.tls.revocations import Revocations
 from etcdpy.agent.directory import Directory
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.trust import credentials
-from etcdpy.agent.trust.roster import REMEMBERED_SECONDS, Host, Roster
+from etcdpy.agent.trust.entries import Host, from_row
+from etcdpy.agent.trust.grants import Grant, Rights
+from etcdpy.agent.trust.roster import REMEMBERED_SECONDS, Roster
 from etcdpy.base.pki.certificates import make_authority
 
 AUTHORITY = make_authority("a", credentials.AUTHORITY_PERIOD)
@@ -109,3 +112,29 @@ def test_a_removal_is_forgotten_when_the_agents_have_run_for_two_years(tmp_path_
             roster.merge([host for other in rosters for host in other.hosts])
         assert {roster.is_removed(IDS[0]) for roster in rosters} == {is_remembered}
         assert {bool(revoked(path)) for path in paths} == {is_remembered}
+
+
+ROWS = [
+    [IDS[0], 0, 2, "web", "10.0.0.1"],
+    [IDS[1], 0, 1, "app:shop", f"{IDS[0]} read-only /my shop/"],
+    [IDS[2], 0, 2, "app:overwritten", "10.0.0.2"],
+]
+
+
+def test_grants_keep_their_stored_format_and_end_with_their_host(tmp_path):
+    roster = Roster(Directory(tmp_path), AUTHORITY)
+    roster.merge(map(from_row, ROWS))
+    assert json.loads(Directory(tmp_path).roster.read_text()) == ROWS
+    assert roster.grants == [Grant(IDS[1], "shop", IDS[0], Rights("/my shop/", is_read_only=True))]
+    roster.remove(IDS[0])
+    assert roster.grants[0].is_removed
+
+
+@pytest.mark.parametrize("id", IDS[1:3])
+def test_the_key_of_an_application_never_becomes_a_host(tmp_path, id):
+    roster = Roster(Directory(tmp_path), AUTHORITY)
+    roster.merge(map(from_row, ROWS))
+    with pytest.raises(AgentError, match="belongs to an application"):
+        roster.refuse_second_name(id, "shop")
+    roster.record(id, "shop", "10.0.0.3")
+    assert (roster.get(id), [host.name for host in roster.hosts]) == (None, ["web"])

@@ -3,7 +3,7 @@ import pytest
 from etcdpy.agent.addresses import peer_url
 from etcdpy.agent.status import Facts, status_of
 from etcdpy.agent.store import Member
-from etcdpy.agent.trust.roster import Host
+from etcdpy.agent.trust.entries import Host
 
 
 def member(number, *, has_started=True, is_learner=False):
