@@ -20,7 +20,7 @@ from etcdpy.agent.docker import containers
 from etcdpy.agent.docker.dns import DockerDns
 from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
 from etcdpy.agent.problems import Problem
-from etcdpy.agent.protocol import calls, wire
+from etcdpy.agent.protocol import calls, versions, wire
 from etcdpy.agent.protocol.wire import Message
 from etcdpy.agent.server_host.member_host import MemberHost, renew_at_start
 from etcdpy.agent.starting import Options
@@ -407,7 +407,7 @@ class Agent:
         if request["call"] == "apps":
             return await self._ask(request)
         greetings = await presence.greet(self._directory, self._state, self._state.others)
-        if not all(map(presence.is_upgraded, greetings.values())):
+        if any(greeting["protocol"] < versions.APPLICATIONS for greeting in greetings.values()):
             raise AgentError(UPGRADE_FIRST)
         return await presence.ask_first(self._directory, greetings, request, ISSUER_SECONDS)
 

@@ -21,9 +21,9 @@ from typing import Final
 from etcdpy.agent.addresses import AGENT_PORT
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import REMOVED, Duplicate, Removed, Unreachable
-from etcdpy.agent.protocol import calls, wire
+from etcdpy.agent.protocol import calls, versions
 from etcdpy.agent.protocol.wire import Message
-from etcdpy.agent.store import REPORT_TTL, Store
+from etcdpy.agent.store import REPORT_TTL, Member, Store
 from etcdpy.agent.trust import credentials
 from etcdpy.agent.trust.entries import Host
 from etcdpy.agent.trust.roster import Roster
@@ -62,9 +62,14 @@ async def greet(directory: Directory, state: State, addresses: Iterable[str], ag
     return {address: greeting for address, greeting in greetings.items() if greeting.get("host") != own}
 
 
-def is_upgraded(greeting: Message) -> bool:
-    """An agent of 0.6.0 doesn't say who it is, and grants every claim."""
-    return "host" in greeting
+async def all_support(feature: int, directory: Directory, state: State, members: Iterable[Member]) -> bool:
+    """Whether the agents of all started members are known to speak at least this protocol version."""
+    started = [member for member in members if member.name]
+    if versions.implied_by_peer_hosts(member.peer_host for member in started) >= feature:
+        return True
+    others = [member.address for member in started if member.name != state.name]
+    greetings = await calls.ask_all(directory, others, {"call": "hello"})
+    return all(address in greetings and greetings[address]["protocol"] >= feature for address in others)
 
 
 def claim_of(state: State, *, is_starting: bool = False) -> Message:
@@ -78,7 +83,7 @@ async def ask_first(
     if not greetings:
         raise Unreachable(f"no host with a member responds on port {AGENT_PORT}. {GIVE_JOIN}")
     first = max(greetings, key=lambda address: greetings[address].get("host", ""))
-    return await wire.call(first, calls.context_of(directory), request, seconds)
+    return await calls.ask(first, calls.context_of(directory), request, seconds)
 
 
 async def refuse_if_running(directory: Directory, store: Store, host: Host, claimed: str, *, has_member: bool) -> None:

@@ -22,7 +22,7 @@ from etcdpy.agent import addresses, presence
 from etcdpy.agent.addresses import Port
 from etcdpy.agent.directory import Directory, Role, State, replace_file
 from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
-from etcdpy.agent.protocol import calls, wire
+from etcdpy.agent.protocol import calls, versions, wire
 from etcdpy.agent.store import Store
 from etcdpy.agent.trust import credentials
 from etcdpy.agent.trust.credentials import why_unusable
@@ -160,7 +160,7 @@ async def _claim_address(directory: Directory, saved: State, state: State, join:
         others.add(saved.former_address)
     try:
         greetings = await presence.greet(directory, state, others)
-        has_arbiter = any(map(presence.is_upgraded, greetings.values()))
+        has_arbiter = any(greeting["protocol"] >= versions.ADDRESS_CLAIMS for greeting in greetings.values())
         if state.address != saved.address and not state.role.has_member and not has_arbiter:
             await refuse_copy(directory, saved)
         await presence.ask_first(directory, greetings, presence.claim_of(state, is_starting=True))
@@ -185,13 +185,13 @@ async def _has_lost_member(directory: Directory, state: State, options: Options,
     key = credentials.read_key(directory.client.key) or credentials.new_key()
     try:
         tls = await calls.verify_cluster(options.join, token)
-        known = await wire.call(options.join, tls, {"call": "check", **_request(state, token, key)}, JOIN_SECONDS)
+        known = await calls.ask(options.join, tls, {"call": "check", **_request(state, token, key)}, JOIN_SECONDS)
     except Removed:
         return True
     except AgentError as error:
         log.warning("this host keeps its member, because the new token can't be used: %s", error)
         return False
-    if known.get("has_member", True):
+    if known["has_member"]:
         log.info("this host's member is in the cluster, so it needs no new token")
         state.token = token.digest
         return False
@@ -201,7 +201,7 @@ async def _has_lost_member(directory: Directory, state: State, options: Options,
 
 def _request(state: State, token: Token, key: ec.EllipticCurvePrivateKey) -> wire.Message:
     host = {"name": state.name, "address": state.address, "key": credentials.signing_request(key)}
-    return {"token": token.text, "knows_apps": True, **host}
+    return {"token": token.text, "protocol": versions.CURRENT, **host}
 
 
 def _name(directory: Directory, state: State | None, options: Options) -> str:
@@ -273,7 +273,7 @@ async def _join(directory: Directory, state: State, options: Options, token: Tok
     request = _request(state, token, key)
     try:
         tls = await calls.verify_cluster(options.join, token)
-        await wire.call(options.join, tls, {"call": "check", **request}, JOIN_SECONDS)
+        await calls.ask(options.join, tls, {"call": "check", **request}, JOIN_SECONDS)
     except Removed:
         if token.digest == state.token:
             raise AgentError(f"this host was removed from its cluster. {JOIN_AGAIN}") from None
@@ -292,7 +292,7 @@ async def _join(directory: Directory, state: State, options: Options, token: Tok
     directory.drop_member()
     replace_file(directory.client.key, credentials.text_of_key(key).encode())
     try:
-        granted = await wire.call(options.join, tls, {"call": "join", **request}, JOIN_SECONDS)
+        granted = await calls.ask(options.join, tls, {"call": "join", **request}, JOIN_SECONDS)
     except Unreachable as error:
         raise AgentError(f"{error}. Start this agent again, and the join goes on") from None
     return _accept(directory, state, token, granted)

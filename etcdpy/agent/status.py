@@ -13,7 +13,7 @@ from etcdpy.agent.addresses import address_in, peer_url
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import Unreachable
 from etcdpy.agent.member import firewalls
-from etcdpy.agent.protocol import calls
+from etcdpy.agent.protocol import calls, versions
 from etcdpy.agent.store import Member, Store
 from etcdpy.agent.trust.entries import Host, from_row
 from etcdpy.agent.trust.roster import read_hosts
@@ -21,7 +21,6 @@ from etcdpy.client import EtcdError
 
 ASK_SECONDS: Final = 3.0
 LONGEST_TEXT: Final = 600
-VERSION_WITHOUT_PROBES: Final = "0.6.0"
 OTHERS: Final = "the other hosts"
 NAT_CURE: Final = "if it is behind NAT, start its agent with --advertise-address"
 
@@ -127,7 +126,7 @@ def _row_of_member(member: Member, facts: Facts) -> Row:
 
 def _closed_ports(row: Row, facts: Facts, *, responds: bool, has_peers: bool) -> list[int]:
     """Those of a member's host on which a try has failed."""
-    can_probe = row.version not in ("", VERSION_WITHOUT_PROBES)
+    can_probe = versions.implied_by_release(row.version) >= versions.PROBES
     is_closed = {
         addresses.CLIENT_PORT: not responds,
         addresses.PEER_PORT: not (responds or has_peers),

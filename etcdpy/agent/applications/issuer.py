@@ -12,10 +12,11 @@ from typing import Final
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from etcdpy.agent import presence
 from etcdpy.agent.applications.users import GUEST, HOSTS, Accounts, Users
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import AgentError
-from etcdpy.agent.member.supervisor import are_all_upgraded
+from etcdpy.agent.protocol import versions
 from etcdpy.agent.protocol.wire import Message
 from etcdpy.agent.store import Store
 from etcdpy.agent.trust import credentials
@@ -71,7 +72,9 @@ class AppIssuer:
         key = credentials.key_in_request(request["key"])
         rights = Rights(parse_prefix(request["prefix"]), bool(request["is_read_only"]))
         grant = Grant(credentials.host_id(key), parse_app_name(request["name"]), host, rights)
-        if not await are_all_upgraded(self.directory, self.state, await self.store.members()):
+        if not await presence.all_support(
+            versions.APPLICATIONS, self.directory, self.state, await self.store.members()
+        ):
             raise AgentError(UPGRADE_FIRST)
         before = await self.users.read()
         if user != credentials.ROOT and not await self.users.has_all_keys(user, before):

@@ -23,7 +23,7 @@ from etcdpy.agent.addresses import peer_url
 from etcdpy.agent.directory import Directory, Role, State
 from etcdpy.agent.member.process import flags_of, run_member, would_be_compiled
 from etcdpy.agent.problems import Problem
-from etcdpy.agent.protocol import calls
+from etcdpy.agent.protocol import versions
 from etcdpy.agent.store import Member, Store
 from etcdpy.agent.trust import credentials
 from etcdpy.agent.trust.entries import Host
@@ -37,16 +37,6 @@ LONGEST_BACKOFF_SECONDS: Final = 15.0
 STABLE_SECONDS: Final = 30.0
 """After a run of this length, the backoff begins anew."""
 ASK_SECONDS: Final = 2.0
-
-
-async def are_all_upgraded(directory: Directory, state: State, members: Sequence[Member]) -> bool:
-    """Whether no member has an agent of 0.6.0. The first lasting name proves it for good, also while hosts are down."""
-    started = [member for member in members if member.name]
-    if any(credentials.is_peer_name(member.peer_host) for member in started):
-        return True
-    others = [member.address for member in started if member.name != state.name]
-    greetings = await calls.ask_all(directory, others, {"call": "hello"})
-    return all(presence.is_upgraded(greetings.get(address, {})) for address in others)
 
 
 class Supervisor:
@@ -129,7 +119,7 @@ class Supervisor:
         return peers
 
     async def _choose_peer_host(self, members: Sequence[Member]) -> None:
-        is_lasting = await are_all_upgraded(self._directory, self._state, members)
+        is_lasting = await presence.all_support(versions.PEER_NAMES, self._directory, self._state, members)
         self._peer_host = self._lasting_name if is_lasting else self._state.address
 
     async def correct_peer_url(self, members: Sequence[Member]) -> None:

@@ -19,7 +19,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 
 from etcdpy.agent.directory import Directory
 from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
-from etcdpy.agent.protocol import wire
+from etcdpy.agent.protocol import versions, wire
 from etcdpy.agent.protocol.wire import Message
 from etcdpy.agent.trust import credentials
 from etcdpy.agent.trust.tokens import GET_ANOTHER, Token
@@ -47,13 +47,18 @@ def _context() -> ssl.SSLContext:
     return context
 
 
+async def ask(host: str, tls: ssl.SSLContext, request: Message, seconds: float) -> Message:
+    response = await wire.call(host, tls, versions.adapt_outgoing_request(request["call"], request), seconds)
+    return versions.adapt_response(request["call"], response)
+
+
 async def verify_cluster(host: str, token: Token) -> ssl.SSLContext:
     """Fetches the authority, as k3s does, and returns a context that trusts it alone. Only then may the token be
     shown. Raises AgentError."""
     unverified = _context()
     unverified.verify_mode = ssl.CERT_NONE
     try:
-        hello = await wire.call(host, unverified, {"call": "hello"}, wire.TRANSFER_SECONDS)
+        hello = await ask(host, unverified, {"call": "hello"}, wire.TRANSFER_SECONDS)
         authority = x509.load_pem_x509_certificate(hello["authority"].encode())
         found = credentials.fingerprint(authority.public_key())
         ahead = timedelta(seconds=round(credentials.now().timestamp() - hello["time"]))
@@ -78,7 +83,7 @@ async def ask_any(
     tls, reason = context_of(directory), "it knows no other host with a member"
     for host in random.sample(distinct := sorted(set(hosts)), len(distinct)):
         try:
-            return await wire.call(host, tls, request, seconds)
+            return await ask(host, tls, request, seconds)
         except (Removed, Duplicate):
             raise
         except AgentError as error:
@@ -89,11 +94,11 @@ async def ask_any(
 async def ask_all(directory: Directory, hosts: Iterable[str], request: Message) -> dict[str, Message]:
     """The responses of those that are up, and don't refuse."""
 
-    async def ask(host: str) -> Message | None:
+    async def ask_one(host: str) -> Message | None:
         with suppress(AgentError):
-            return await wire.call(host, tls, request, CALL_SECONDS)
+            return await ask(host, tls, request, CALL_SECONDS)
         return None
 
     tls, asked = context_of(directory), list(set(hosts))
-    responses = await asyncio.gather(*map(ask, asked))
+    responses = await asyncio.gather(*map(ask_one, asked))
     return {host: response for host, response in zip(asked, responses, strict=True) if response is not None}

@@ -30,7 +30,7 @@ from etcdpy.agent.applications.users import Users
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import REMOVED, AgentError, Removed
 from etcdpy.agent.member import firewalls
-from etcdpy.agent.protocol import calls, wire
+from etcdpy.agent.protocol import calls, versions, wire
 from etcdpy.agent.protocol.wire import Message
 from etcdpy.agent.store import Store
 from etcdpy.agent.trust import credentials
@@ -97,10 +97,11 @@ class AgentPort:
         return [*responses]
 
     async def respond(self, request: Message, caller: x509.Certificate | None) -> Message:
+        request = versions.adapt_incoming_request(request["call"], request)
         match request["call"]:
             case "hello":
                 authority = credentials.text_of(self._authority.certificate)
-                public = {"authority": authority, "time": credentials.now().timestamp()}
+                public = {"protocol": versions.CURRENT, "authority": authority, "time": credentials.now().timestamp()}
                 return public | (self._greet(request, caller) if caller and _is_host(caller) else {})
             case "check":
                 await self._validate(request)
@@ -154,11 +155,11 @@ class AgentPort:
         raise AgentError("this host may not make this call")
 
     async def _record_address(self, id: str, request: Message, *, has_member: bool) -> None:
-        """`status` claims nothing. An agent of 0.6.0 has looked for a running copy by itself."""
+        """`status` claims nothing."""
         address = parse_address(request["address"])
         if request.get("claims"):
             await self._arbiter.grant(id, address, has_member=has_member, is_starting=bool(request["is_starting"]))
-        elif "claims" not in request and (name := self._roster.name_of(id)):
+        elif request["protocol"] < versions.ADDRESS_CLAIMS and (name := self._roster.name_of(id)):
             self._roster.record(id, name, address)
 
     def _members(self) -> Message:
@@ -179,8 +180,8 @@ class AgentPort:
             self._roster.refuse_if_full(id)
             if not self._roster.get(id):
                 await self._refuse_administrator(name)
-        elif not request.get("knows_apps") and any(not one.is_removed for one in self._roster.grants):
-            raise AgentError(UPGRADE_FIRST)  # an agent of 0.6.0 would take an application for a host
+        elif request["protocol"] < versions.APPLICATIONS and any(not one.is_removed for one in self._roster.grants):
+            raise AgentError(UPGRADE_FIRST)
         for member in await self._store.members() if token.is_for_member else ():
             if member.name not in ("", name) and member.address == address:
                 raise AgentError(
