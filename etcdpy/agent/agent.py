@@ -7,6 +7,7 @@ import logging
 import math
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final, TypeAlias
 
 from cryptography import x509
@@ -20,8 +21,8 @@ from etcdpy.agent.docker import containers
 from etcdpy.agent.docker.dns import DockerDns
 from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
 from etcdpy.agent.problems import Problem
-from etcdpy.agent.protocol import calls, versions, wire
-from etcdpy.agent.protocol.wire import Message
+from etcdpy.agent.protocol import calls, commands, messages, versions, wire
+from etcdpy.agent.protocol.dispatch import Request, ResponseT, Route, anyone, dispatch
 from etcdpy.agent.server_host.member_host import MemberHost, renew_at_start
 from etcdpy.agent.starting import Options
 from etcdpy.agent.status import tolerance
@@ -113,7 +114,7 @@ class Agent:
         self._registrar = containers.registrar_of(store.v2, state, dns.show if dns else None)
         self._apps = AppFiles(directory, self._ask_issuer)
         self._routines: list[asyncio.Task[None]] = []
-        self._control = wire.Server(self._obey)
+        self._control = wire.Server(partial(dispatch, self._command_routes()))
         self._one_command = asyncio.Lock()
         self._clock = asyncio.get_running_loop().time
         self._changed_at = self._clock()
@@ -334,11 +335,11 @@ class Agent:
                 self._renewing.report(f"{problem}. {starting.JOIN_AGAIN}")
                 return
             try:
-                renewed = (await self._ask({"call": "renew"}))["certificate"]
+                renewed = (await self._ask(messages.Renew())).certificate
             except Unreachable as error:
                 self._renewing.report(error)
                 return
-            self._accept_renewal(present, x509.load_pem_x509_certificate(renewed.encode()))
+            self._accept_renewal(present, renewed)
 
     def _accept_renewal(self, present: x509.Certificate, renewed: x509.Certificate) -> None:
         if credentials.is_due(renewed):
@@ -364,9 +365,9 @@ class Agent:
         self._claiming.clear()
         if self._is_lost or not self._members:
             # The other agent may know less than this one. The cluster's next response drops those that are gone.
-            self._use([*{*known["voters"], *self._state.voters}], [*{*known["learners"], *self._state.learners}])
+            self._use([*{*known.voters, *self._state.voters}], [*{*known.learners, *self._state.learners}])
 
-    async def _claim_address(self) -> Message:
+    async def _claim_address(self) -> messages.HostList:
         state, join = self._state, self._options.join or ""
         if self._member:
             return await self._member.claim_address(join)
@@ -376,7 +377,7 @@ class Agent:
         greetings = await presence.greet(self._directory, state, [*state.others, join])
         return await presence.ask_first(self._directory, greetings, presence.claim_of(state))
 
-    async def _ask(self, request: Message, seconds: float = calls.CALL_SECONDS) -> Message:
+    async def _ask(self, request: Request[ResponseT], seconds: float = calls.CALL_SECONDS) -> ResponseT:
         """The host in `--join` comes last, because it may be long gone."""
         state = self._state
         try:
@@ -400,34 +401,57 @@ class Agent:
             if self._member and self._works:
                 await self._member.reconcile_users()
 
-    async def _ask_issuer(self, request: Message) -> Message:
+    async def _ask_issuer(self, request: Request[ResponseT]) -> ResponseT:
         """Only one agent gets a request, so its refusal is final."""
         if self._member:
-            return await self._member.port.apps.respond(request, credentials.own_id(self._directory), credentials.ROOT)
-        if request["call"] == "apps":
+            return await self._member.port.ask_self(request)
+        if request.call == messages.ListApps.call:
             return await self._ask(request)
         greetings = await presence.greet(self._directory, self._state, self._state.others)
-        if any(greeting["protocol"] < versions.APPLICATIONS for greeting in greetings.values()):
+        if any(greeting.protocol < versions.APPLICATIONS for greeting in greetings.values()):
             raise AgentError(UPGRADE_FIRST)
         return await presence.ask_first(self._directory, greetings, request, ISSUER_SECONDS)
 
     # Commands
 
-    async def _obey(self, request: Message, _: object) -> Message:
-        if request["call"] == "ready":
-            return {"is_ready": self._is_ready}
+    def _command_routes(self) -> list[Route]:
+        """Only the owner of the agent's directory can connect to the control socket."""
+        return [
+            commands.GetReadiness.route(anyone, self._handle_readiness),
+            commands.LeaveCluster.route(anyone, self._handle_leave),
+            commands.RemoveHost.route(anyone, self._handle_remove_host),
+            commands.AddApp.route(anyone, self._handle_add_app),
+            commands.RemoveApp.route(anyone, self._handle_remove_app),
+            messages.ListApps.route(anyone, self._handle_list_apps),
+        ]
+
+    async def _handle_readiness(self, request: commands.GetReadiness, _: None) -> commands.Readiness:
+        return commands.Readiness(self._is_ready)
+
+    async def _handle_leave(self, request: commands.LeaveCluster, _: None) -> commands.Done:
         async with self._one_command:
-            if request["call"] == "leave":
-                return {"text": await self._leave(force=request["force"])}
-            if request["call"] == "add_app":
-                return {"notes": await self._apps.add(request)}
-            if request["call"] == "apps":
-                return await self._ask_issuer(request)
-            if self._member is None:
-                raise AgentError("this host has no member. Run the command on a host that has one")
-            if request["call"] == "remove_app":
-                return {"text": await self._member.port.apps.remove(request["name"])}
-            return {"text": await self._member.remove_host(request["name"], force=request["force"])}
+            return commands.Done(await self._leave(force=request.force))
+
+    async def _handle_remove_host(self, request: commands.RemoveHost, _: None) -> commands.Done:
+        async with self._one_command:
+            return commands.Done(await self._require_member().remove_host(request.name, force=request.force))
+
+    async def _handle_add_app(self, request: commands.AddApp, _: None) -> commands.AppAdded:
+        async with self._one_command:
+            return commands.AppAdded(await self._apps.add(request))
+
+    async def _handle_remove_app(self, request: commands.RemoveApp, _: None) -> commands.Done:
+        async with self._one_command:
+            return commands.Done(await self._require_member().port.apps.remove(request.name))
+
+    async def _handle_list_apps(self, request: messages.ListApps, _: None) -> messages.AppList:
+        async with self._one_command:
+            return await self._ask_issuer(request)
+
+    def _require_member(self) -> MemberHost:
+        if self._member is None:
+            raise AgentError("this host has no member. Run the command on a host that has one")
+        return self._member
 
     async def _leave(self, *, force: bool) -> str:
         """The member goes first, because only its removal can be refused. The certificate goes last."""
@@ -445,7 +469,7 @@ class Agent:
         with suppress(EtcdError):  # then their TTL ends them
             await containers.remove_services(self._store.v2, self._state)
         try:
-            await self._ask({"call": "leave"}, wire.TRANSFER_SECONDS)
+            await self._ask(messages.Leave(), wire.TRANSFER_SECONDS)
         except Removed:
             pass
         except Unreachable:

@@ -13,6 +13,10 @@ class Unreachable(AgentError):
     """Another agent has not responded."""
 
 
+class InvalidMessage(AgentError):
+    """A request or a response doesn't follow the protocol."""
+
+
 class Duplicate(AgentError):
     """Another machine already runs with this host's key."""
 

@@ -21,8 +21,8 @@ from typing import Final
 from etcdpy.agent.addresses import AGENT_PORT
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import REMOVED, Duplicate, Removed, Unreachable
-from etcdpy.agent.protocol import calls, versions
-from etcdpy.agent.protocol.wire import Message
+from etcdpy.agent.protocol import calls, messages, versions
+from etcdpy.agent.protocol.dispatch import Request, ResponseT
 from etcdpy.agent.store import REPORT_TTL, Member, Store
 from etcdpy.agent.trust import credentials
 from etcdpy.agent.trust.entries import Host
@@ -48,18 +48,20 @@ def duplicate(name: str, address: str) -> Duplicate:
     )
 
 
-async def greet(directory: Directory, state: State, addresses: Iterable[str], age: float = 0.0) -> dict[str, Message]:
+async def greet(
+    directory: Directory, state: State, addresses: Iterable[str], age: float = 0.0
+) -> dict[str, messages.Greeting]:
     """The greetings of the other agents that respond there. `age` is the time for which this one has run. Raises
     Removed, and Duplicate if it meets an older run of itself."""
-    request = {"call": "hello", "address": state.address, "age": age}
+    request = messages.Hello(state.address, age)
     greetings = await calls.ask_all(directory, {*addresses} - {"", state.address, state.local}, request)
     own = credentials.own_id(directory)
     for greeting in greetings.values():
-        if greeting.get("removed"):
+        if greeting.removed:
             raise Removed(REMOVED)
-        if greeting.get("host") == own and greeting["address"] != state.address and greeting["age"] > age:
-            raise duplicate(state.name, greeting["address"])
-    return {address: greeting for address, greeting in greetings.items() if greeting.get("host") != own}
+        if greeting.host == own and greeting.address and greeting.address != state.address and greeting.age > age:
+            raise duplicate(state.name, greeting.address)
+    return {address: greeting for address, greeting in greetings.items() if greeting.host != own}
 
 
 async def all_support(feature: int, directory: Directory, state: State, members: Iterable[Member]) -> bool:
@@ -68,21 +70,24 @@ async def all_support(feature: int, directory: Directory, state: State, members:
     if versions.implied_by_peer_hosts(member.peer_host for member in started) >= feature:
         return True
     others = [member.address for member in started if member.name != state.name]
-    greetings = await calls.ask_all(directory, others, {"call": "hello"})
-    return all(address in greetings and greetings[address]["protocol"] >= feature for address in others)
+    greetings = await calls.ask_all(directory, others, messages.Hello())
+    return all(address in greetings and greetings[address].protocol >= feature for address in others)
 
 
-def claim_of(state: State, *, is_starting: bool = False) -> Message:
-    return {"call": "hosts", "address": state.address, "claims": True, "is_starting": is_starting}
+def claim_of(state: State, *, is_starting: bool = False) -> messages.ListHosts:
+    return messages.ListHosts(state.address, claims=True, is_starting=is_starting)
 
 
 async def ask_first(
-    directory: Directory, greetings: dict[str, Message], request: Message, seconds: float = DECISION_SECONDS
-) -> Message:
+    directory: Directory,
+    greetings: dict[str, messages.Greeting],
+    request: Request[ResponseT],
+    seconds: float = DECISION_SECONDS,
+) -> ResponseT:
     """All callers choose the same agent, so two claims at the same time meet there. Raises AgentError."""
     if not greetings:
         raise Unreachable(f"no host with a member responds on port {AGENT_PORT}. {GIVE_JOIN}")
-    first = max(greetings, key=lambda address: greetings[address].get("host", ""))
+    first = max(greetings, key=lambda address: greetings[address].host or "")
     return await calls.ask(first, calls.context_of(directory), request, seconds)
 
 
@@ -90,8 +95,8 @@ async def refuse_if_running(directory: Directory, store: Store, host: Host, clai
     """Raises Duplicate if the host runs at another address than the `claimed` one. Only a host with a member has a
     port. A plain one shows it by its next report, whereas the report of a crashed agent only grows old."""
     if has_member:
-        for greeting in (await calls.ask_all(directory, [host.address], {"call": "hello"})).values():
-            if greeting.get("host") == host.id and greeting["address"] != claimed:
+        for greeting in (await calls.ask_all(directory, [host.address], messages.Hello())).values():
+            if greeting.host == host.id and greeting.address != claimed:
                 raise duplicate(host.name, host.address)
         return
     with suppress(EtcdError, TimeoutError):

@@ -7,7 +7,6 @@ is found out before the first write.
 
 from __future__ import annotations
 
-import json
 import logging
 import os
 import socket
@@ -21,13 +20,13 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from etcdpy.agent import addresses, presence
 from etcdpy.agent.addresses import Port
 from etcdpy.agent.directory import Directory, Role, State, replace_file
-from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
-from etcdpy.agent.protocol import calls, versions, wire
+from etcdpy.agent.errors import AgentError, Duplicate, InvalidMessage, Removed, Unreachable
+from etcdpy.agent.protocol import calls, messages, versions
 from etcdpy.agent.store import Store
 from etcdpy.agent.trust import credentials
 from etcdpy.agent.trust.credentials import why_unusable
 from etcdpy.agent.trust.entries import Host
-from etcdpy.agent.trust.roster import member_addresses, parse_name, read_hosts
+from etcdpy.agent.trust.roster import member_addresses, parse_name, read_hosts, write_entries
 from etcdpy.agent.trust.tokens import GET_ANOTHER, Token
 from etcdpy.base.names import aio
 from etcdpy.base.names.resolver import DnsError
@@ -160,7 +159,7 @@ async def _claim_address(directory: Directory, saved: State, state: State, join:
         others.add(saved.former_address)
     try:
         greetings = await presence.greet(directory, state, others)
-        has_arbiter = any(greeting["protocol"] >= versions.ADDRESS_CLAIMS for greeting in greetings.values())
+        has_arbiter = any(greeting.protocol >= versions.ADDRESS_CLAIMS for greeting in greetings.values())
         if state.address != saved.address and not state.role.has_member and not has_arbiter:
             await refuse_copy(directory, saved)
         await presence.ask_first(directory, greetings, presence.claim_of(state, is_starting=True))
@@ -185,13 +184,13 @@ async def _has_lost_member(directory: Directory, state: State, options: Options,
     key = credentials.read_key(directory.client.key) or credentials.new_key()
     try:
         tls = await calls.verify_cluster(options.join, token)
-        known = await calls.ask(options.join, tls, {"call": "check", **_request(state, token, key)}, JOIN_SECONDS)
+        known = await calls.ask(options.join, tls, messages.Check(*_candidate(state, token, key)), JOIN_SECONDS)
     except Removed:
         return True
     except AgentError as error:
         log.warning("this host keeps its member, because the new token can't be used: %s", error)
         return False
-    if known["has_member"]:
+    if known.has_member:
         log.info("this host's member is in the cluster, so it needs no new token")
         state.token = token.digest
         return False
@@ -199,9 +198,8 @@ async def _has_lost_member(directory: Directory, state: State, options: Options,
     return True
 
 
-def _request(state: State, token: Token, key: ec.EllipticCurvePrivateKey) -> wire.Message:
-    host = {"name": state.name, "address": state.address, "key": credentials.signing_request(key)}
-    return {"token": token.text, "protocol": versions.CURRENT, **host}
+def _candidate(state: State, token: Token, key: ec.EllipticCurvePrivateKey) -> tuple[str, str, str, str]:
+    return token.text, state.name, state.address, credentials.signing_request(key)
 
 
 def _name(directory: Directory, state: State | None, options: Options) -> str:
@@ -270,10 +268,10 @@ async def _join(directory: Directory, state: State, options: Options, token: Tok
     assert options.join is not None
     problem = why_unusable(directory) if state.role is Role.PLAIN else ""
     key = (state.role is not Role.REMOVED and credentials.read_key(directory.client.key)) or credentials.new_key()
-    request = _request(state, token, key)
+    candidate = _candidate(state, token, key)
     try:
         tls = await calls.verify_cluster(options.join, token)
-        await calls.ask(options.join, tls, {"call": "check", **request}, JOIN_SECONDS)
+        await calls.ask(options.join, tls, messages.Check(*candidate), JOIN_SECONDS)
     except Removed:
         if token.digest == state.token:
             raise AgentError(f"this host was removed from its cluster. {JOIN_AGAIN}") from None
@@ -292,20 +290,22 @@ async def _join(directory: Directory, state: State, options: Options, token: Tok
     directory.drop_member()
     replace_file(directory.client.key, credentials.text_of_key(key).encode())
     try:
-        granted = await calls.ask(options.join, tls, {"call": "join", **request}, JOIN_SECONDS)
+        granted = await calls.ask(options.join, tls, messages.Join(*candidate), JOIN_SECONDS)
     except Unreachable as error:
         raise AgentError(f"{error}. Start this agent again, and the join goes on") from None
     return _accept(directory, state, token, granted)
 
 
-def _accept(directory: Directory, state: State, token: Token, granted: wire.Message) -> State:
-    replace_file(directory.authority.certificate, granted["authority"].encode())
-    replace_file(directory.client.certificate, granted["certificate"].encode())
+def _accept(directory: Directory, state: State, token: Token, granted: messages.Joined) -> State:
+    replace_file(directory.authority.certificate, credentials.text_of(granted.authority).encode())
+    replace_file(directory.client.certificate, credentials.text_of(granted.certificate).encode())
     if token.is_for_member:
-        replace_file(directory.authority.key, granted["authority_key"].encode())
-        replace_file(directory.roster, json.dumps(granted["hosts"]).encode())
+        if granted.authority_key is None or granted.hosts is None:
+            raise InvalidMessage("the agent's response to `join` is invalid: the CA key or the roster is missing")
+        replace_file(directory.authority.key, granted.authority_key.encode())
+        write_entries(directory.roster, granted.hosts)
     role = Role.LEARNER if token.is_for_member else Role.PLAIN
-    state = replace(state, role=role, voters=granted["voters"], learners=granted["learners"], token=token.digest)
+    state = replace(state, role=role, voters=granted.voters, learners=granted.learners, token=token.digest)
     state = replace(state, lost_address="", is_address_provisional=False, peers={})
     directory.save(state)
     return state

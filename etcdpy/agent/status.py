@@ -13,9 +13,9 @@ from etcdpy.agent.addresses import address_in, peer_url
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import Unreachable
 from etcdpy.agent.member import firewalls
-from etcdpy.agent.protocol import calls, versions
+from etcdpy.agent.protocol import calls, messages, versions
 from etcdpy.agent.store import Member, Store
-from etcdpy.agent.trust.entries import Host, from_row
+from etcdpy.agent.trust.entries import Host
 from etcdpy.agent.trust.roster import read_hosts
 from etcdpy.client import EtcdError
 
@@ -168,8 +168,8 @@ async def gather_facts(directory: Directory, state: State) -> Facts:
 
 async def _probes(directory: Directory, state: State, places: list[str]) -> dict[str, dict[str, bool]]:
     routes = {state.route_to(place): place for place in places}
-    responses = await calls.ask_all(directory, routes, {"call": "probe", "addresses": places})
-    return {routes[route]: response["reaches"] for route, response in responses.items()}
+    responses = await calls.ask_all(directory, routes, messages.Probe(places))
+    return {routes[route]: response.reaches for route, response in responses.items()}
 
 
 async def _hosts(directory: Directory, state: State) -> list[Host]:
@@ -177,9 +177,8 @@ async def _hosts(directory: Directory, state: State) -> list[Host]:
         hosts = [host for host in read_hosts(directory.roster) if host.is_present]
         return [host._replace(address=state.address) if host.name == state.name else host for host in hosts]
     with suppress(Unreachable):
-        request = {"call": "hosts", "address": state.address, "claims": False}
-        rows = (await calls.ask_any(directory, state.voters, request))["hosts"]
-        return [entry for entry in map(from_row, rows) if isinstance(entry, Host)]
+        listed = await calls.ask_any(directory, state.voters, messages.ListHosts(state.address))
+        return [entry for entry in listed.hosts if isinstance(entry, Host)]
     return [Host("", 0, 0, state.name, state.address)]
 
 

@@ -28,7 +28,7 @@ from etcdpy.agent.directory import Directory, Role, State
 from etcdpy.agent.docker import docker_advice
 from etcdpy.agent.docker.dns import DockerDns
 from etcdpy.agent.errors import AgentError, Unreachable
-from etcdpy.agent.protocol import wire
+from etcdpy.agent.protocol import calls, commands, messages
 from etcdpy.agent.starting import Options, start
 from etcdpy.agent.status import Status, gather_facts, status_of
 from etcdpy.agent.store import Store
@@ -287,7 +287,7 @@ def _is_about_to_be_ready(directory: Directory) -> bool:
     try:
         if not 0 <= time.time() - directory.client.key.stat().st_mtime < STARTING_SECONDS:
             return False
-        return not asyncio.run(wire.call_local(directory.control, {"call": "ready"}))["is_ready"]
+        return not asyncio.run(calls.ask_local(directory.control, commands.GetReadiness())).is_ready
     except (FileNotFoundError, AgentError) as error:
         return isinstance(error, Unreachable)
 
@@ -348,7 +348,7 @@ def leave(directory: Directory, force: bool) -> None:
     """Remove this host's member and services from the cluster, delete its keys and data, and end its agent."""
     with _failures():
         try:
-            text = asyncio.run(wire.call_local(directory.control, {"call": "leave", "force": force}))["text"]
+            text = asyncio.run(calls.ask_local(directory.control, commands.LeaveCluster(force))).text
         except Unreachable:
             with directory.locked():
                 text = asyncio.run(leave_while_stopped(directory, force=force))
@@ -367,8 +367,8 @@ def remove(directory: Directory, name: str, force: bool) -> None:
     This removes its member, revokes its certificate, and frees its name.
     """
     with _failures():
-        request = {"call": "remove", "name": name, "force": force}
-        click.echo(asyncio.run(wire.call_local(directory.control, request))["text"])
+        request = commands.RemoveHost(name, force)
+        click.echo(asyncio.run(calls.ask_local(directory.control, request)).text)
 
 
 app = click.Group("app")
@@ -387,8 +387,8 @@ def add_app(directory: Directory, name: str, prefix: str, read_only: bool) -> No
     """
     with _failures():
         state = _wait_until_joined(directory)
-        request = {"call": "add_app", "name": name, "prefix": prefix, "is_read_only": read_only}
-        for note in asyncio.run(wire.call_local(directory.control, request))["notes"]:
+        request = commands.AddApp(name, prefix, read_only)
+        for note in asyncio.run(calls.ask_local(directory.control, request)).notes:
             click.echo(note, err=True)
     if not prefix.endswith("/"):
         click.echo(f"{prefix} doesn't end with /, so it also includes keys such as {prefix}2.", err=True)
@@ -400,7 +400,7 @@ def add_app(directory: Directory, name: str, prefix: str, read_only: bool) -> No
 def list_apps(directory: Directory) -> None:
     """Show the applications of all hosts, with their prefixes."""
     with _failures():
-        rows = asyncio.run(wire.call_local(directory.control, {"call": "apps"}))["apps"]
+        rows = asyncio.run(calls.ask_local(directory.control, messages.ListApps())).apps
     click.echo(_columns([("NAME", "PREFIX", "ACCESS", "HOST"), *rows]))
 
 
@@ -410,4 +410,4 @@ def list_apps(directory: Directory) -> None:
 def remove_app(directory: Directory, name: str) -> None:
     """Revoke the certificates of an application on all hosts. Its keys stay. Run it on a host with a member."""
     with _failures():
-        click.echo(asyncio.run(wire.call_local(directory.control, {"call": "remove_app", "name": name}))["text"])
+        click.echo(asyncio.run(calls.ask_local(directory.control, commands.RemoveApp(name))).text)

@@ -17,7 +17,7 @@ from etcdpy.agent.addresses import client_url, peer_url
 from etcdpy.agent.applications.files import AppFiles, files_of
 from etcdpy.agent.applications.users import Users
 from etcdpy.agent.errors import AgentError
-from etcdpy.agent.protocol import wire
+from etcdpy.agent.protocol import calls, wire
 from etcdpy.agent.trust import credentials
 from etcdpy.base.pki.certificates import describe
 from etcdpy.base.pki.files import read_certificate, read_pair
@@ -275,7 +275,10 @@ def test_a_host_whose_clock_is_months_off_does_not_keep_replacing_the_files(host
         await plain.stop()
         files = plain.files()
         with patch.object(credentials, "is_due", lambda one: describe(one).common_name.startswith("app@")):
-            await AppFiles(plain.directory, lambda request: ask(plain, first, **request)).maintain()
+            await AppFiles(
+                plain.directory,
+                lambda request: calls.ask(first.address, calls.context_of(plain.directory), request, 30),
+            ).maintain()
         assert [path.name for path, data in plain.files().items() if files[path] != data] == []
 
     hosts.run(scenario())

@@ -9,10 +9,9 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, Protocol
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -22,9 +21,9 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from etcdpy.agent.directory import Directory, replace_file
 from etcdpy.agent.errors import AgentError, Unreachable
 from etcdpy.agent.problems import Problem
-from etcdpy.agent.protocol.wire import Message
+from etcdpy.agent.protocol import commands, messages
+from etcdpy.agent.protocol.dispatch import Request, ResponseT
 from etcdpy.agent.trust import credentials
-from etcdpy.agent.trust.grants import parse_app_name
 from etcdpy.base.moved import logger_name
 from etcdpy.base.pki.files import DIRECTORY_MODE, PairFiles
 
@@ -56,25 +55,32 @@ def _read_key(path: Path) -> ec.EllipticCurvePrivateKey | None:
     return None
 
 
+class AskIssuer(Protocol):
+    """Calls a host with a member."""
+
+    async def __call__(self, request: Request[ResponseT]) -> ResponseT: ...
+
+
 class AppFiles:
-    def __init__(self, directory: Directory, ask: Callable[[Message], Awaitable[Message]]) -> None:
-        """`ask` calls a host with a member."""
+    def __init__(self, directory: Directory, ask: AskIssuer) -> None:
         self._directory, self._ask = directory, ask
         self._renewing = Problem("can't renew the certificate of an application")
 
-    async def add(self, request: Message) -> list[str]:
+    async def add(self, request: commands.AddApp) -> list[str]:
         """Returns notes for the user. The key is saved first, so that a repeated command finds its own grant."""
-        authority, files = files_of(self._directory, parse_app_name(request["name"]))
+        authority, files = files_of(self._directory, request.name)
         await self._delete_removed()
         key = _read_key(files.key) or credentials.new_key()
         self._directory.apps.mkdir(DIRECTORY_MODE, exist_ok=True)
         self._directory.apps.chmod(DIRECTORY_MODE)  # Docker may have made it, for a mount
         replace_file(files.key, credentials.text_of_key(key).encode(), OPEN_FILE)
         files.key.parent.chmod(OPEN_FOLDER)
-        granted = await self._ask(request | {"key": credentials.signing_request(key)})
+        granted = await self._ask(
+            messages.IssueApp(request.name, request.prefix, request.is_read_only, credentials.signing_request(key))
+        )
         replace_file(authority, self._directory.authority.certificate.read_bytes(), OPEN_FILE)
-        replace_file(files.certificate, granted["certificate"].encode(), OPEN_FILE)
-        return [*granted["notes"]]
+        replace_file(files.certificate, credentials.text_of(granted.certificate).encode(), OPEN_FILE)
+        return granted.notes
 
     async def maintain(self) -> None:
         """Raises AgentError and OSError."""
@@ -90,17 +96,16 @@ class AppFiles:
     async def _renew(self, name: str) -> None:
         path = files_of(self._directory, name)[1].certificate
         if path.exists() and credentials.is_due(present := x509.load_pem_x509_certificate(_read(path))):
-            renewed = await self._ask({"call": "renew_app", "certificate": credentials.text_of(present)})
-            text = renewed["certificate"].encode()
-            if credentials.is_improvement(x509.load_pem_x509_certificate(text), present):
-                replace_file(path, text, OPEN_FILE)
+            renewed = (await self._ask(messages.RenewApp(present))).certificate
+            if credentials.is_improvement(renewed, present):
+                replace_file(path, credentials.text_of(renewed).encode(), OPEN_FILE)
                 log.info("the certificate of %s was renewed", name)
 
     def _names(self) -> list[str]:
         return sorted(path.parent.name for path in self._directory.apps.glob("*/client-key.pem"))
 
     async def _delete_removed(self) -> None:
-        removed = (await self._ask({"call": "apps"}))["removed_ids"] if self._names() else ()
+        removed = (await self._ask(messages.ListApps())).removed_ids if self._names() else ()
         for name in self._names() if removed else ():
             authority, files = files_of(self._directory, name)
             if (key := _read_key(files.key)) and credentials.host_id(key.public_key()) in removed:

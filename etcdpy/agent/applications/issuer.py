@@ -9,18 +9,17 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final
 
-from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from etcdpy.agent import presence
 from etcdpy.agent.applications.users import GUEST, HOSTS, Accounts, Users
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import AgentError
-from etcdpy.agent.protocol import versions
-from etcdpy.agent.protocol.wire import Message
+from etcdpy.agent.protocol import messages, versions
 from etcdpy.agent.store import Store
 from etcdpy.agent.trust import credentials
-from etcdpy.agent.trust.grants import Grant, Rights, parse_app_name, parse_prefix
+from etcdpy.agent.trust.callers import Caller
+from etcdpy.agent.trust.grants import Grant, Rights
 from etcdpy.agent.trust.roster import Roster
 from etcdpy.base.moved import logger_name
 from etcdpy.base.pki.certificates import KeyPair
@@ -57,21 +56,17 @@ class AppIssuer:
     def _grants(self) -> list[Grant]:
         return [grant for grant in self.roster.grants if not grant.is_removed]
 
-    async def respond(self, request: Message, host: str, user: str) -> Message:
-        """`host` is the id of the caller, and `user` its common name."""
-        if request["call"] == "add_app":
-            return await self._add(request, host, user)
-        if request["call"] == "renew_app":
-            return self._renew(x509.load_pem_x509_certificate(request["certificate"].encode()), host)
-        rows = [(one.name, one.rights.prefix, one.rights.access, self.roster.name_of(one.host)) for one in self._grants]
-        removed = [one.id for one in self.roster.grants if one.is_removed and one.host == host]
-        return {"apps": sorted(rows), "removed_ids": removed}
+    async def list_apps(self, _: messages.ListApps, caller: Caller) -> messages.AppList:
+        rows = [[one.name, one.rights.prefix, one.rights.access, self.roster.name_of(one.host)] for one in self._grants]
+        removed = [one.id for one in self.roster.grants if one.is_removed and one.host == caller.id]
+        return messages.AppList(sorted(rows), removed)
 
-    async def _add(self, request: Message, host: str, user: str) -> Message:
+    async def issue(self, request: messages.IssueApp, caller: Caller) -> messages.AppIssued:
         """A repeated call has the same result."""
-        key = credentials.key_in_request(request["key"])
-        rights = Rights(parse_prefix(request["prefix"]), bool(request["is_read_only"]))
-        grant = Grant(credentials.host_id(key), parse_app_name(request["name"]), host, rights)
+        host, user = caller.id, caller.user
+        key = credentials.key_in_request(request.key)
+        rights = Rights(request.prefix, request.is_read_only)
+        grant = Grant(credentials.host_id(key), request.name, host, rights)
         if not await presence.all_support(
             versions.APPLICATIONS, self.directory, self.state, await self.store.members()
         ):
@@ -92,7 +87,7 @@ class AppIssuer:
         # It begins with this host's own certificate, which the members accept even if this clock is days ahead.
         own = read_certificate(self.directory.client.certificate)
         certificate = credentials.certify(self.authority, grant.user, key, own)
-        return {"certificate": credentials.text_of(certificate), "notes": self._notes(before)}
+        return messages.AppIssued(certificate, self._notes(before))
 
     def _refuse_conflict(self, grant: Grant) -> None:
         grants = self._grants
@@ -119,13 +114,14 @@ class AppIssuer:
         notes = [*FIRST_APP, *(f"- Your user {name} keeps its roles. Its agent needs all keys of v2." for name in own)]
         return [*notes, f"- v2's role {GUEST} keeps its keys."] if before.has_open_guest else notes
 
-    def _renew(self, present: x509.Certificate, host: str) -> Message:
+    async def renew(self, request: messages.RenewApp, caller: Caller) -> messages.Renewed:
         """The name comes from the grant, so the old certificate need not be trusted."""
+        present, host = request.certificate, caller.id
         key = present.public_key()
         grant = next((one for one in self._grants if (one.id, one.host) == (credentials.host_id(key), host)), None)
         if grant is None or not isinstance(key, ec.EllipticCurvePublicKey):
             raise AgentError("the cluster doesn't know this application on this host. Add it again")
-        return {"certificate": credentials.text_of(credentials.certify(self.authority, grant.user, key, present))}
+        return messages.Renewed(credentials.certify(self.authority, grant.user, key, present))
 
     async def remove(self, name: str) -> str:
         """The CRL refuses new connections, and open ones end with their user, even if the roster has lost it."""

@@ -51,15 +51,15 @@ class Supervisor:
         self._cluster = cluster
         self._adding = Problem("can't add this host's member yet")
         self._moving = Problem("can't update the member's peer URL")
-        self._goes_on_alone = False
+        self._forces_new_cluster = False
         self.is_compiled = False
 
     def own_member(self, members: Sequence[Member]) -> Member | None:
         return max((one for one in members if one.belongs_to(self._host)), key=lambda one: one.name, default=None)
 
-    def go_on_alone(self) -> None:
+    def force_new_cluster(self) -> None:
         """The next start makes it the only member of the cluster."""
-        self._goes_on_alone = True
+        self._forces_new_cluster = True
 
     async def run(self) -> None:
         """Returns when the cluster has removed the member."""
@@ -67,8 +67,8 @@ class Supervisor:
         while True:
             peers = await self._peers()
             flags = flags_of(self._directory, self._state, peers, self._cluster, self._peer_host)
-            if self._goes_on_alone:
-                flags["force-new-cluster"], self._goes_on_alone = "true", False
+            if self._forces_new_cluster:
+                flags["force-new-cluster"], self._forces_new_cluster = "true", False
             self.is_compiled, started = would_be_compiled(), clock()
             code = await run_member(self._directory, flags)
             if await self._is_unlisted():

@@ -12,15 +12,13 @@ import ssl
 from collections.abc import Iterable
 from contextlib import suppress
 from datetime import timedelta
+from pathlib import Path
 from typing import Final
 
-from cryptography import x509
-from cryptography.exceptions import UnsupportedAlgorithm
-
 from etcdpy.agent.directory import Directory
-from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
-from etcdpy.agent.protocol import versions, wire
-from etcdpy.agent.protocol.wire import Message
+from etcdpy.agent.errors import AgentError, Duplicate, InvalidMessage, Removed, Unreachable
+from etcdpy.agent.protocol import messages, wire
+from etcdpy.agent.protocol.dispatch import Request, ResponseT
 from etcdpy.agent.trust import credentials
 from etcdpy.agent.trust.tokens import GET_ANOTHER, Token
 from etcdpy.base.pki.certificates import CLOCK_SKEW
@@ -47,9 +45,14 @@ def _context() -> ssl.SSLContext:
     return context
 
 
-async def ask(host: str, tls: ssl.SSLContext, request: Message, seconds: float) -> Message:
-    response = await wire.call(host, tls, versions.adapt_outgoing_request(request["call"], request), seconds)
-    return versions.adapt_response(request["call"], response)
+async def ask(host: str, tls: ssl.SSLContext, request: Request[ResponseT], seconds: float) -> ResponseT:
+    """Call one agent. Raises AgentError."""
+    return request.decode_response(await wire.call(host, tls, request.encode(), seconds))
+
+
+async def ask_local(control: Path, request: Request[ResponseT]) -> ResponseT:
+    """Call the agent on this host. Raises Unreachable if none is running."""
+    return request.decode_response(await wire.call_local(control, request.encode()))
 
 
 async def verify_cluster(host: str, token: Token) -> ssl.SSLContext:
@@ -58,27 +61,25 @@ async def verify_cluster(host: str, token: Token) -> ssl.SSLContext:
     unverified = _context()
     unverified.verify_mode = ssl.CERT_NONE
     try:
-        hello = await ask(host, unverified, {"call": "hello"}, wire.TRANSFER_SECONDS)
-        authority = x509.load_pem_x509_certificate(hello["authority"].encode())
-        found = credentials.fingerprint(authority.public_key())
-        ahead = timedelta(seconds=round(credentials.now().timestamp() - hello["time"]))
+        hello = await ask(host, unverified, messages.Hello(), wire.TRANSFER_SECONDS)
+        ahead = timedelta(seconds=round(credentials.now().timestamp() - hello.time))
     except Unreachable as error:
         raise Unreachable(f"{error}. {CHECK_JOIN}") from None
-    except (*wire.MALFORMED, OverflowError, UnsupportedAlgorithm, x509.InvalidVersion):
+    except (InvalidMessage, OverflowError):
         raise AgentError(f"the program at {host} is no agent. {CHECK_JOIN}") from None
-    if found != token.authority:
+    if credentials.fingerprint(hello.authority.public_key()) != token.authority:
         raise AgentError(f"the token is not for the cluster at {host}, so it was not sent. Check --join. {GET_ANOTHER}")
     if abs(ahead) > CLOCK_SKEW:
         direction = "ahead of" if ahead.total_seconds() > 0 else "behind"
         raise AgentError(f"this host's clock is {abs(ahead)} {direction} that of {host}. Set both clocks, as with NTP")
     context = _context()
-    context.load_verify_locations(cadata=credentials.text_of(authority))  # without what else the text may have had
+    context.load_verify_locations(cadata=credentials.text_of(hello.authority))
     return context
 
 
 async def ask_any(
-    directory: Directory, hosts: Iterable[str], request: Message, seconds: float = CALL_SECONDS
-) -> Message:
+    directory: Directory, hosts: Iterable[str], request: Request[ResponseT], seconds: float = CALL_SECONDS
+) -> ResponseT:
     """The first response. Raises Removed, Duplicate, or the last other AgentError."""
     tls, reason = context_of(directory), "it knows no other host with a member"
     for host in random.sample(distinct := sorted(set(hosts)), len(distinct)):
@@ -91,10 +92,10 @@ async def ask_any(
     raise Unreachable(reason)
 
 
-async def ask_all(directory: Directory, hosts: Iterable[str], request: Message) -> dict[str, Message]:
+async def ask_all(directory: Directory, hosts: Iterable[str], request: Request[ResponseT]) -> dict[str, ResponseT]:
     """The responses of those that are up, and don't refuse."""
 
-    async def ask_one(host: str) -> Message | None:
+    async def ask_one(host: str) -> ResponseT | None:
         with suppress(AgentError):
             return await ask(host, tls, request, CALL_SECONDS)
         return None

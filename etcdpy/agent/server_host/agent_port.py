@@ -1,14 +1,4 @@
-"""The port on which a host with a member serves the other agents.
-
-| call | who may make it | it gets |
-|---|---|---|
-| `hello` | anybody | the authority's certificate, and the time. A host also learns who this agent is |
-| `check`, `join` | the owner of a token | a client certificate; with a token for a member, also the authority's key |
-| `hosts`, `renew`, `leave` | a host, by its certificate | the hosts; the same certificate for longer; its own removal |
-| `probe` | a host | which members' peer ports this host reaches |
-| `add_app`, `renew_app`, `apps` | a host | a certificate for an application on that host; the applications |
-| `exchange` | a host with a member | the roster |
-"""
+"""The port on which a host with a member serves the other agents."""
 
 from __future__ import annotations
 
@@ -17,6 +7,7 @@ import logging
 import socket
 import ssl
 from collections.abc import Iterable
+from dataclasses import replace
 from time import monotonic
 from typing import Final
 
@@ -24,27 +15,30 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from etcdpy.agent import presence
-from etcdpy.agent.addresses import AGENT_PORT, parse_address
+from etcdpy.agent.addresses import AGENT_PORT
 from etcdpy.agent.applications.issuer import UPGRADE_FIRST, AppIssuer
 from etcdpy.agent.applications.users import Users
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import REMOVED, AgentError, Removed
 from etcdpy.agent.member import firewalls
-from etcdpy.agent.protocol import calls, versions, wire
+from etcdpy.agent.protocol import calls, messages, versions, wire
+from etcdpy.agent.protocol.dispatch import Request, Response, ResponseT, anyone, dispatch
 from etcdpy.agent.protocol.wire import Message
 from etcdpy.agent.store import Store
 from etcdpy.agent.trust import credentials
-from etcdpy.agent.trust.entries import from_row, to_row
-from etcdpy.agent.trust.roster import Roster, member_addresses, parse_name
+from etcdpy.agent.trust.callers import Caller, identify_host
+from etcdpy.agent.trust.roster import Roster, member_addresses
 from etcdpy.agent.trust.tokens import Token, verify_token
 from etcdpy.base.moved import logger_name
-from etcdpy.base.pki.certificates import KeyPair, describe
+from etcdpy.base.pki.certificates import KeyPair
+from etcdpy.base.pki.files import read_certificate
 from etcdpy.registry.dns.address import Address
 
 log = logging.getLogger(logger_name(__name__))
 
 NO_GENERATION: Final = -1
 MOST_PROBES: Final = 16
+NOT_ALLOWED: Final = "this host may not make this call"
 
 
 class AgentPort:
@@ -67,6 +61,19 @@ class AgentPort:
         self._tls.verify_mode = ssl.CERT_OPTIONAL
         self._tls.load_verify_locations(directory.authority.certificate)
         self.load_certificate()
+        self._routes = (
+            messages.Hello.route(identify_host, self._hello),  # open to anyone, but a host learns more
+            messages.Check.route(anyone, self._check),  # these two verify a token
+            messages.Join.route(anyone, self._join),
+            messages.ListHosts.route(self._any_host, self._list_hosts),
+            messages.Probe.route(self._any_host, self._probe),
+            messages.Leave.route(self._any_host, self._leave),
+            messages.Renew.route(self._client_host, self._renew),
+            messages.Exchange.route(self._server_host, self._merge_roster),
+            messages.IssueApp.route(self._any_host, self.apps.issue),
+            messages.RenewApp.route(self._any_host, self.apps.renew),
+            messages.ListApps.route(self._any_host, self.apps.list_apps),
+        )
 
     @property
     def age(self) -> float:
@@ -91,87 +98,93 @@ class AgentPort:
 
     async def exchange(self, others: Iterable[str] | None = None) -> list[str]:
         """Exchanges the roster, by default with all other hosts that have a member. Returns those that are up."""
-        request = {"call": "exchange", "hosts": [*map(to_row, self._roster.entries)]}
+        request = messages.Exchange(self._roster.entries)
         responses = await calls.ask_all(self._directory, self.others if others is None else others, request)
-        self._roster.merge(host for response in responses.values() for host in map(from_row, response["hosts"]))
+        self._roster.merge(entry for response in responses.values() for entry in response.hosts)
         return [*responses]
 
     async def respond(self, request: Message, caller: x509.Certificate | None) -> Message:
-        request = versions.adapt_incoming_request(request["call"], request)
-        match request["call"]:
-            case "hello":
-                authority = credentials.text_of(self._authority.certificate)
-                public = {"protocol": versions.CURRENT, "authority": authority, "time": credentials.now().timestamp()}
-                return public | (self._greet(request, caller) if caller and _is_host(caller) else {})
-            case "check":
-                await self._validate(request)
-                return {"has_member": any(one.name == request["name"] for one in await self._store.members())}
-            case "join":
-                return await self._join(request)
-        if caller is None or not _is_host(caller):
+        return await dispatch(self._routes, request, caller)
+
+    async def ask_self(self, request: Request[ResponseT]) -> ResponseT:
+        """Handle a request of this host, under the same rules as that of any other."""
+        own = read_certificate(self._directory.client.certificate)
+        return request.decode_response(await self.respond(request.encode(), own))
+
+    # Access rules
+
+    def _any_host(self, certificate: x509.Certificate | None) -> Caller:
+        caller = identify_host(certificate)
+        if caller is None:
             raise AgentError("this call needs the certificate of a host")
-        return await self._respond_to_host(request, caller)
-
-    def _greet(self, request: Message, caller: x509.Certificate) -> Message:
-        id = credentials.host_id(caller.public_key())
-        is_elsewhere = id == self._id and request.get("address", self._state.address) != self._state.address
-        if is_elsewhere and request["age"] > self.age and not self.older_run.done():
-            self.older_run.set_result(parse_address(request["address"]))
-        return {
-            "host": self._id,
-            "address": self._state.address,
-            "age": self.age,
-            "removed": self._roster.is_removed(id),
-        }
-
-    async def _respond_to_host(self, request: Message, caller: x509.Certificate) -> Message:
-        key, common_name = caller.public_key(), describe(caller).common_name
-        id = credentials.host_id(key)
-        assert isinstance(key, ec.EllipticCurvePublicKey)
-        if self._roster.is_removed(id):
+        if self._roster.is_removed(caller.id):
             raise Removed(REMOVED)
-        if not self._roster.name_of(id) and common_name != credentials.ROOT:
+        if not self._roster.name_of(caller.id) and not caller.has_member:
             # The roster was lost. A host without an entry could renew for ever, and `remove` would not find it.
-            self._roster.record(id, common_name.removeprefix(credentials.PLAIN_PREFIX), "")
-        match request["call"], common_name == credentials.ROOT:
-            case "hosts", has_member:
-                await self._record_address(id, request, has_member=has_member)
-                return {"hosts": self._roster.present, **self._members()}
-            case "add_app" | "renew_app" | "apps", _:
-                return await self.apps.respond(request, id, common_name)
-            case "probe", _:
-                known = {host.address for host in self._roster.present if host.address} & {*request["addresses"]}
-                return {"reaches": await firewalls.probe(self._state, sorted(known)[:MOST_PROBES])}
-            case "renew", False:
-                renewed = credentials.certify(self._authority, common_name, key, caller)
-                return {"certificate": credentials.text_of(renewed)}
-            case "leave", _:
-                self._roster.remove(id)
-                await self.exchange()
-                return {}
-            case "exchange", True:
-                self._roster.merge(map(from_row, request["hosts"]))
-                return {"hosts": [*map(to_row, self._roster.entries)]}
-        raise AgentError("this host may not make this call")
+            self._roster.record(caller.id, caller.user.removeprefix(credentials.PLAIN_PREFIX), "")
+        return caller
 
-    async def _record_address(self, id: str, request: Message, *, has_member: bool) -> None:
-        """`status` claims nothing."""
-        address = parse_address(request["address"])
-        if request.get("claims"):
-            await self._arbiter.grant(id, address, has_member=has_member, is_starting=bool(request["is_starting"]))
-        elif request["protocol"] < versions.ADDRESS_CLAIMS and (name := self._roster.name_of(id)):
-            self._roster.record(id, name, address)
+    def _client_host(self, certificate: x509.Certificate | None) -> Caller:
+        caller = self._any_host(certificate)
+        if caller.has_member:
+            raise AgentError(NOT_ALLOWED)
+        return caller
 
-    def _members(self) -> Message:
-        return {"voters": self._state.voters, "learners": self._state.learners}
+    def _server_host(self, certificate: x509.Certificate | None) -> Caller:
+        caller = self._any_host(certificate)
+        if not caller.has_member:
+            raise AgentError(NOT_ALLOWED)
+        return caller
 
-    async def _validate(self, request: Message) -> tuple[Token, ec.EllipticCurvePublicKey]:
+    # Handlers
+
+    async def _hello(self, request: messages.Hello, caller: Caller | None) -> messages.Greeting:
+        public = messages.Greeting(self._authority.certificate, credentials.now().timestamp(), versions.CURRENT)
+        if caller is None:
+            return public
+        address = request.address or self._state.address
+        is_copy = caller.id == self._id and address != self._state.address
+        if is_copy and (request.age or 0) > self.age and not self.older_run.done():
+            self.older_run.set_result(address)
+        is_removed = self._roster.is_removed(caller.id)
+        return replace(public, host=self._id, address=self._state.address, age=self.age, removed=is_removed)
+
+    async def _list_hosts(self, request: messages.ListHosts, caller: Caller) -> messages.HostList:
+        if request.claims:
+            await self._arbiter.grant(
+                caller.id, request.address, has_member=caller.has_member, is_starting=request.is_starting
+            )
+        elif request.protocol < versions.ADDRESS_CLAIMS and (name := self._roster.name_of(caller.id)):
+            self._roster.record(caller.id, name, request.address)
+        return messages.HostList([*self._roster.present], self._state.voters, self._state.learners)
+
+    async def _probe(self, request: messages.Probe, _: Caller) -> messages.Probed:
+        known = {host.address for host in self._roster.present if host.address} & {*request.addresses}
+        return messages.Probed(await firewalls.probe(self._state, sorted(known)[:MOST_PROBES]))
+
+    async def _leave(self, _: messages.Leave, caller: Caller) -> Response:
+        self._roster.remove(caller.id)
+        await self.exchange()
+        return Response()
+
+    async def _renew(self, _: messages.Renew, caller: Caller) -> messages.Renewed:
+        return messages.Renewed(credentials.certify(self._authority, caller.user, caller.key, caller.certificate))
+
+    async def _merge_roster(self, request: messages.Exchange, _: Caller) -> messages.Exchanged:
+        self._roster.merge(request.hosts)
+        return messages.Exchanged(self._roster.entries)
+
+    async def _check(self, request: messages.Check, _: None) -> messages.Checked:
+        await self._validate(request)
+        return messages.Checked(any(member.name == request.name for member in await self._store.members()))
+
+    async def _validate(self, request: messages.Candidate) -> tuple[Token, ec.EllipticCurvePublicKey]:
         """It changes nothing, and tells nothing about the hosts before it has accepted the token."""
-        token = Token.parse(request["token"])
+        token = Token.parse(request.token)
         generation = await self._store.generation() or NO_GENERATION
         verify_token(token, self._authority, generation, credentials.now().timestamp())
-        name, address = parse_name(request["name"]), parse_address(request["address"])
-        key = credentials.key_in_request(request["key"])
+        name, address = request.name, request.address
+        key = credentials.key_in_request(request.key)
         if self._roster.is_removed(id := credentials.host_id(key)):
             raise Removed(REMOVED)
         self._roster.refuse_second_name(id, name)
@@ -180,7 +193,7 @@ class AgentPort:
             self._roster.refuse_if_full(id)
             if not self._roster.get(id):
                 await self._refuse_administrator(name)
-        elif request["protocol"] < versions.APPLICATIONS and any(not one.is_removed for one in self._roster.grants):
+        elif request.protocol < versions.APPLICATIONS and any(not one.is_removed for one in self._roster.grants):
             raise AgentError(UPGRADE_FIRST)
         for member in await self._store.members() if token.is_for_member else ():
             if member.name not in ("", name) and member.address == address:
@@ -199,13 +212,13 @@ class AgentPort:
                 " the role until this host has joined"
             )
 
-    async def _join(self, request: Message) -> Message:
+    async def _join(self, request: messages.Join, _: None) -> messages.Joined:
         """A repeated call has the same result. The new host adds its member itself."""
         await self._validate(request)  # a stranger must not get to hold the lock
         async with self._store.joining():
             up = await self.exchange()
             token, key = await self._validate(request)
-            name, address = request["name"], parse_address(request["address"])
+            name, address = request.name, request.address
             self._roster.record(credentials.host_id(key), name, address)
             if self._state.is_address_provisional:
                 self._state.is_address_provisional = False
@@ -214,24 +227,8 @@ class AgentPort:
         await self.users.reconcile_after_join()
         log.info("%s at %s has joined, %s a member", name, address, "with" if token.is_for_member else "without")
         common_name = credentials.client_name(name, has_member=token.is_for_member)
-        response = {
-            "authority": credentials.text_of(self._authority.certificate),
-            "certificate": credentials.text_of(credentials.certify(self._authority, common_name, key)),
-            **self._members(),
-        }
-        if token.is_for_member:
-            response |= {
-                "authority_key": credentials.text_of_key(self._authority.key),
-                "hosts": [*map(to_row, self._roster.entries)],
-            }
-        return response
-
-
-def _is_host(certificate: x509.Certificate) -> bool:
-    """Not an application's certificate, and none from `etcdpyctl pki issue`."""
-    key, name = certificate.public_key(), describe(certificate).common_name
-    return (
-        (name == credentials.ROOT or name.startswith(credentials.PLAIN_PREFIX))
-        and isinstance(key, ec.EllipticCurvePublicKey)
-        and certificate.serial_number in credentials.serial_numbers(credentials.host_id(key))
-    )
+        certificate = credentials.certify(self._authority, common_name, key)
+        joined = messages.Joined(self._authority.certificate, certificate, self._state.voters, self._state.learners)
+        if not token.is_for_member:
+            return joined
+        return replace(joined, authority_key=credentials.text_of_key(self._authority.key), hosts=self._roster.entries)

@@ -16,7 +16,7 @@ from etcdpy.agent.errors import AgentError
 from etcdpy.agent.member import firewalls
 from etcdpy.agent.member.supervisor import Supervisor
 from etcdpy.agent.problems import Problem
-from etcdpy.agent.protocol.wire import Message
+from etcdpy.agent.protocol import messages
 from etcdpy.agent.server_host.agent_port import AgentPort
 from etcdpy.agent.store import Member, Store
 from etcdpy.agent.tasks import Tasks
@@ -95,7 +95,7 @@ class MemberHost:
     def _record_address(self) -> None:
         self._roster.record(self._id, self._state.name, self._state.address)
 
-    async def claim_address(self, join: str) -> Message:
+    async def claim_address(self, join: str) -> messages.HostList:
         """Also exchanges the roster. Returns what the other agent knows. Raises AgentError."""
         greetings = await presence.greet(self._directory, self._state, {*self.port.others, join}, self.port.age)
         before = self._roster.get(self._id)
@@ -224,7 +224,7 @@ class MemberHost:
                     f"the cluster has no quorum: {error}. Start the members that are down. If most are gone for good,"
                     " name one of them with --force: this host's member then goes on alone"
                 ) from None
-            members = await self._go_on_alone()
+            members = await self._force_new_cluster()
         theirs = [
             member
             for member in members
@@ -245,10 +245,10 @@ class MemberHost:
         log.info("%s was removed", name)
         return f"{name} was removed, and its certificate is revoked."
 
-    async def _go_on_alone(self) -> list[Member]:
+    async def _force_new_cluster(self) -> list[Member]:
         log.warning("the member starts again as the only one of the cluster")
         await self._tasks.stop(self._supervising)
-        self.supervisor.go_on_alone()
+        self.supervisor.force_new_cluster()
         self._supervising = self._tasks.start(self._supervise())
         async with asyncio.timeout(RESTART_SECONDS):
             while True:
