@@ -47,8 +47,6 @@ CONNECTIONS: Final = 128
 CONNECTIONS_OF_ADDRESS: Final = 32
 RETRY_SECONDS: Final = 0.5
 
-MALFORMED: Final = (ValueError, TypeError, LookupError, AttributeError, RecursionError)
-
 
 async def call(host: str, tls: ssl.SSLContext, request: Message, seconds: float) -> Message:
     """Raises Unreachable, and the AgentError of the other side. What an unverified server says is never shown."""
@@ -59,7 +57,7 @@ async def call(host: str, tls: ssl.SSLContext, request: Message, seconds: float)
         async with asyncio.timeout(seconds):
             streams = await asyncio.open_connection(sock=connection, ssl=tls, server_hostname="")
             response = await _ask(*streams, request, TRUSTED_BYTES if is_verified else STRANGER_BYTES)
-    except (OSError, EOFError, *MALFORMED) as error:
+    except (OSError, EOFError, ValueError) as error:
         raise Unreachable(f"no agent responds at {with_port(host, AGENT_PORT)}: {_reason(error)}") from None
     return _unless_refusal(response) if is_verified else response
 
@@ -105,7 +103,10 @@ def _encoded(message: Message) -> bytes:
 
 async def _read(reader: asyncio.StreamReader, limit: int) -> Message:
     length = int.from_bytes(await reader.readexactly(4))
-    message = json.loads(await reader.readexactly(length)) if length <= limit else None
+    try:
+        message = json.loads(await reader.readexactly(length)) if length <= limit else None
+    except RecursionError:
+        message = None
     if not isinstance(message, dict):
         raise ValueError("it speaks another protocol")
     return message
@@ -193,36 +194,35 @@ class Server:
         reader, transport = asyncio.StreamReader(), None
         protocol = partial(asyncio.StreamReaderProtocol, reader)
         try:
-            with suppress(OSError, EOFError, *MALFORMED):
+            with suppress(OSError, EOFError, ValueError):  # the caller has gone, or speaks another protocol
                 async with asyncio.timeout(TRANSFER_SECONDS):
                     loop = asyncio.get_running_loop()
                     transport, _ = await loop.connect_accepted_socket(protocol, connection, ssl=self._tls)
                     caller = _certificate_of(transport)
                     is_root = caller is not None and certificates.describe(caller).common_name == ROOT
                     request = await _read(reader, TRUSTED_BYTES if is_root else STRANGER_BYTES)
-                transport.write(_encoded(await self._respond(request, caller)))
+                transport.write(await self._respond(request, caller))
                 async with asyncio.timeout(TRANSFER_SECONDS):
                     await reader.read(1)  # the caller closes when it has the response
         finally:
             if transport is not None:
                 transport.abort()
 
-    async def _respond(self, request: Message, caller: x509.Certificate | None) -> Message:
+    async def _respond(self, request: Message, caller: x509.Certificate | None) -> bytes:
         try:
-            return await self._handler(request, caller)
+            return _encoded(await self._handler(request, caller))
         except AgentError as error:
-            return {
-                "error": str(error),
-                "removed": isinstance(error, Removed),
-                "duplicate": isinstance(error, Duplicate),
-            }
+            kind = {"removed": isinstance(error, Removed), "duplicate": isinstance(error, Duplicate)}
+            return _encoded({"error": str(error), **kind})
         except EtcdError as error:
-            return {"error": f"the cluster has failed: {error}. See `etcdpyctl agent status`, and try again"}
-        except OSError as error:
+            text = f"the cluster has failed: {error}. See `etcdpyctl agent status`, and try again"
+        except (OSError, certificates.PkiError) as error:
             log.warning("a request has failed: %s", error)
-            return {"error": f"the agent has failed: {error}. See its log"}
-        except MALFORMED:
-            return {"error": "the request is invalid. Use the same version of etcdpy on both hosts"}
+            text = f"the agent has failed: {error}. See its log"
+        except Exception:  # a bug. Its message may contain a secret, so the caller doesn't get it
+            log.exception("internal error in the call %.40r", request.get("call"))
+            text = "the agent has failed: internal error. See its log"
+        return _encoded({"error": text})
 
 
 def _certificate_of(transport: asyncio.BaseTransport) -> x509.Certificate | None:
