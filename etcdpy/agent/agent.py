@@ -20,6 +20,7 @@ from etcdpy.agent.directory import Directory, Role, State, replace_file
 from etcdpy.agent.docker import containers
 from etcdpy.agent.docker.dns import DockerDns
 from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
+from etcdpy.agent.health import Health
 from etcdpy.agent.problems import Problem
 from etcdpy.agent.protocol import calls, commands, messages, versions, wire
 from etcdpy.agent.protocol.dispatch import Request, ResponseT, Route, anyone, dispatch
@@ -119,14 +120,11 @@ class Agent:
         self._clock = asyncio.get_running_loop().time
         self._changed_at = self._clock()
         self._voters = 0
-        self._is_ready = False
-        self._is_lost = False
-        self._works = False
-        """Whether the last linearizable read has succeeded, on a host with a member through that member."""
+        self._health = Health.STARTING
         self._members: Sequence[Member] = ()
         self._cut_off = Problem("this host's member doesn't work", "this host's member works")
         self._claiming = Problem("can't tell the cluster this host's address")
-        self._is_saved = True
+        self._saved_membership = (state.voters, state.learners, state.peers)
         self._following = Problem("the cluster doesn't respond", "the cluster responds again")
         self._renewing = Problem("can't renew the certificate")
         self._saving = Problem("can't use the agent's files")
@@ -163,11 +161,7 @@ class Agent:
 
     def why_not_ready(self) -> str | None:
         """The registrar doesn't count, because a host needs no Docker."""
-        if self._is_lost:
-            return "the cluster doesn't respond"
-        if not self._is_ready:
-            return "it is starting, or its member doesn't vote yet"
-        return None if self._works else "this host's member doesn't respond"
+        return self._health.why_not_ready()
 
     def metrics(self) -> list[Metric]:
         expiry = 0.0
@@ -196,7 +190,7 @@ class Agent:
 
     async def _read_from_quorum(self) -> None:
         """Tries what readiness stands for. Raises TimeoutError, the only error that the image's health check knows."""
-        if not self._is_ready:
+        if not self._health.has_started:
             raise TimeoutError
         try:
             await (self._member.local if self._member else self._store).members()
@@ -210,36 +204,40 @@ class Agent:
         while True:
             try:
                 members = self._members = await self._read_members()
-                self._is_lost = False
                 self._following.clear()
                 self._note(members)
                 is_listed = self._member is None or await self._member.supervisor.reconcile(members)
-                if is_listed and self._works and not self._is_ready:
+                if is_listed and self._health is Health.ALMOST_READY:
                     await self._become_ready()
             except EtcdError as error:
-                self._is_lost, self._works = True, False
-                if self._is_ready or self._member is None or self._clock() > quiet_until:
+                self._health = self._health.after_cluster_failure()
+                if self._health.has_started or self._member is None or self._clock() > quiet_until:
                     self._following.report(error)
             except OSError as error:
                 self._saving.report(error)
-            is_starting = not self._is_ready and self._clock() < quiet_until
+            is_starting = not self._health.has_started and self._clock() < quiet_until
             await asyncio.sleep(JOINING_SECONDS if is_starting else FOLLOW_SECONDS)
 
     async def _read_members(self) -> list[Member]:
         """Other members say nothing about this one. If they made the host ready, a rolling restart would go on to the
         next host while this member is still down. A learner serves no such read."""
         if self._member and self._state.role is not Role.LEARNER:
-            with suppress(EtcdError):
+            try:
                 members = await self._member.local.members()
-                self._works = True
+            except EtcdError:  # `_maintain_member` finds and reports the cause
+                if self._health.works:  # at once, because the other members may take seconds to respond
+                    self._health = self._health.after_member_failure()
+            else:
+                self._health = self._health.after_success()
                 return members
-        self._works = self._member is None
-        return await self._store.members()
+        members = await self._store.members()
+        self._health = self._health.after_member_failure() if self._member else self._health.after_success()
+        return members
 
     def _note(self, members: Sequence[Member]) -> None:
         state = self._state
-        if self._member and (peers := self._member.peers_in(members)) != state.peers:
-            state.peers, self._is_saved = peers, False
+        if self._member:
+            state.peers = self._member.peers_in(members)
         # After a move, the list has this host's former address until its member has published the new one.
         started = {one: state.address if one.name == state.name else one.address for one in members if one.address}
         self._use(
@@ -256,16 +254,15 @@ class Agent:
             state.voters, state.learners = sorted(voters), sorted(learners)
             self._changed_at = self._clock()
             self._store.use(state.endpoints)
-            self._is_saved = False
-        if not self._is_saved:  # also after a failure
+        if (membership := (state.voters, state.learners, state.peers)) != self._saved_membership:
             self._directory.save(state)
-            self._is_saved = True
+            self._saved_membership = membership
 
     async def _become_ready(self) -> None:
         if self._member:
             await self._member.reconcile_users()
         await self._report()
-        self._is_ready = True
+        self._health = Health.READY
         log.info(
             "%s is ready at %s, %s a member",
             self._state.name,
@@ -316,10 +313,10 @@ class Agent:
             await asyncio.sleep(FOLLOW_SECONDS if self.why_not_ready() else UPKEEP_SECONDS)
 
     async def _maintain_member(self) -> None:
-        if (member := self._member) and self._works:
+        if (member := self._member) and self._health.works:
             self._cut_off.clear()
             await member.maintain(self._members)
-        elif member and not self._is_lost and member.port.age > MEMBER_START_SECONDS:
+        elif member and not self._health.is_lost and member.port.age > MEMBER_START_SECONDS:
             self._cut_off.report(await member.why_cut_off())
 
     async def _restart_if_moved(self) -> None:
@@ -359,11 +356,11 @@ class Agent:
         except (Removed, Duplicate):
             raise
         except AgentError as error:
-            if self._is_lost and self._state.others:
+            if self._health.is_lost and self._state.others:
                 self._claiming.report(error)
             return
         self._claiming.clear()
-        if self._is_lost or not self._members:
+        if self._health.is_lost or not self._members:
             # The other agent may know less than this one. The cluster's next response drops those that are gone.
             self._use([*{*known.voters, *self._state.voters}], [*{*known.learners, *self._state.learners}])
 
@@ -398,7 +395,7 @@ class Agent:
             except (AgentError, OSError, PkiError) as error:
                 problem.report(error)
             await asyncio.sleep(APPS_SECONDS)
-            if self._member and self._works:
+            if self._member and self._health.works:
                 await self._member.reconcile_users()
 
     async def _ask_issuer(self, request: Request[ResponseT]) -> ResponseT:
@@ -426,7 +423,7 @@ class Agent:
         ]
 
     async def _handle_readiness(self, request: commands.GetReadiness, _: None) -> commands.Readiness:
-        return commands.Readiness(self._is_ready)
+        return commands.Readiness(self._health.has_started)
 
     async def _handle_leave(self, request: commands.LeaveCluster, _: None) -> commands.Done:
         async with self._one_command:
