@@ -21,7 +21,7 @@ from etcdpy.agent.docker import containers
 from etcdpy.agent.docker.dns import DockerDns
 from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
 from etcdpy.agent.health import Health
-from etcdpy.agent.problems import Problem
+from etcdpy.agent.problems import Problem, best_effort
 from etcdpy.agent.protocol import calls, commands, messages, versions, wire
 from etcdpy.agent.protocol.dispatch import Request, ResponseT, Route, anyone, dispatch
 from etcdpy.agent.server_host.member_host import MemberHost, renew_at_start
@@ -128,6 +128,18 @@ class Agent:
         self._following = Problem("the cluster doesn't respond", "the cluster responds again")
         self._renewing = Problem("can't renew the certificate")
         self._saving = Problem("can't use the agent's files")
+        self._saving_members = Problem("can't use the agent's files")
+        self._contacting = Problem("can't contact the other agents", is_normal_at_first=True)
+        self._reporting = Problem("can't store this host's report", is_normal_at_first=True)
+        self._updating_apps = Problem("can't keep the files of the applications up to date")
+
+    def _lasting_problems(self) -> list[str]:
+        """Without a lost cluster and a member that is cut off, which `status` finds out by itself."""
+        problems = [self._renewing, self._saving, self._saving_members, self._contacting, self._updating_apps]
+        for part in (self._apps, self._member, self._dns):
+            if part is not None:
+                problems += part.problems
+        return sorted({text for problem in problems if (text := problem.lasting)})
 
     @property
     def _member(self) -> MemberHost | None:
@@ -209,12 +221,13 @@ class Agent:
                 is_listed = self._member is None or await self._member.supervisor.reconcile(members)
                 if is_listed and self._health is Health.ALMOST_READY:
                     await self._become_ready()
+                self._saving_members.clear()
             except EtcdError as error:
                 self._health = self._health.after_cluster_failure()
                 if self._health.has_started or self._member is None or self._clock() > quiet_until:
                     self._following.report(error)
             except OSError as error:
-                self._saving.report(error)
+                self._saving_members.report(error)
             is_starting = not self._health.has_started and self._clock() < quiet_until
             await asyncio.sleep(JOINING_SECONDS if is_starting else FOLLOW_SECONDS)
 
@@ -288,14 +301,20 @@ class Agent:
             "version": __version__,
             "address": self._state.address,
             "registrar": self._registrar.why_not_ready() or "",
+            "dns": self._dns.problem if self._dns else "",
+            "compiled": self._member.supervisor.is_compiled if self._member else None,
+            "problems": self._lasting_problems(),
         }
-        report["dns"] = self._dns.problem if self._dns else ""
-        is_compiled = self._member.supervisor.is_compiled if self._member else None
-        with suppress(EtcdError):  # `_follow` logs a lost cluster, and a full store must not keep it from being ready
-            if not await self._store.report(self._state.name, {**report, "compiled": is_compiled}):
-                self._registrar.restore_entries()  # the others have taken this host for silent
-            return True
-        return False
+        try:
+            was_present = await self._store.report(self._state.name, report)
+        except EtcdError as error:  # a full store must not keep the host from being ready
+            if not self._health.is_lost:  # `_follow` logs that
+                self._reporting.report(error)
+            return False
+        self._reporting.clear()
+        if not was_present:
+            self._registrar.restore_entries()  # the others have taken this host for silent
+        return True
 
     async def _keep_up(self) -> None:
         contacted_at = -math.inf
@@ -337,6 +356,8 @@ class Agent:
                 self._renewing.report(error)
                 return
             self._accept_renewal(present, renewed)
+        else:
+            self._renewing.clear()
 
     def _accept_renewal(self, present: x509.Certificate, renewed: x509.Certificate) -> None:
         if credentials.is_due(renewed):
@@ -356,9 +377,14 @@ class Agent:
         except (Removed, Duplicate):
             raise
         except AgentError as error:
-            if self._health.is_lost and self._state.others:
+            if not self._state.others:
+                self._contacting.clear()
+            elif self._health.is_lost:
                 self._claiming.report(error)
+            else:
+                self._contacting.report(error)
             return
+        self._contacting.clear()
         self._claiming.clear()
         if self._health.is_lost or not self._members:
             # The other agent may know less than this one. The cluster's next response drops those that are gone.
@@ -387,13 +413,9 @@ class Agent:
     # Applications
 
     async def _maintain_apps(self) -> None:
-        problem = Problem("can't keep the files of the applications up to date")
         while True:
-            try:
+            with self._updating_apps.attempt(AgentError, OSError, PkiError):
                 await self._apps.maintain()
-                problem.clear()
-            except (AgentError, OSError, PkiError) as error:
-                problem.report(error)
             await asyncio.sleep(APPS_SECONDS)
             if self._member and self._health.works:
                 await self._member.reconcile_users()
@@ -463,7 +485,7 @@ class Agent:
             text = f"{self._state.name} has left by force. If other members remain, run `etcdpyctl agent remove` there."
         for routine in self._routines:
             await self._tasks.stop(routine)
-        with suppress(EtcdError):  # then their TTL ends them
+        with best_effort("this host's services stay registered until their TTL expires", EtcdError):
             await containers.remove_services(self._store.v2, self._state)
         try:
             await self._ask(messages.Leave(), wire.TRANSFER_SECONDS)

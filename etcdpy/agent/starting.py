@@ -21,6 +21,7 @@ from etcdpy.agent import addresses, presence
 from etcdpy.agent.addresses import Port
 from etcdpy.agent.directory import Directory, Role, State, replace_file
 from etcdpy.agent.errors import AgentError, Duplicate, InvalidMessage, Removed, Unreachable
+from etcdpy.agent.problems import best_effort
 from etcdpy.agent.protocol import calls, messages, versions
 from etcdpy.agent.store import Store
 from etcdpy.agent.trust import credentials
@@ -120,7 +121,7 @@ def _resume(directory: Directory, saved: State, state: State) -> State:
     if has_moved:
         directory.save(state)
     elif state != saved:
-        with suppress(OSError):  # the agent also starts on a full disk
+        with best_effort("can't save the agent's state", OSError):  # the agent also starts on a full disk
             directory.save(state)
     return state
 
@@ -326,9 +327,9 @@ def _refuse_old_starter(directory: Directory, options: Options) -> None:
 
 def _note_starter(directory: Directory, options: Options) -> None:
     starter = _starter(options)
-    with suppress(OSError):  # the agent also starts on a full disk
+    with best_effort("can't record what started the agent", OSError):  # the agent also starts on a full disk
         if not starter:
-            directory.starter.unlink()
+            directory.starter.unlink(missing_ok=True)
         elif not directory.starter.exists() or directory.starter.read_bytes() != starter:
             replace_file(directory.starter, starter)
 

@@ -21,6 +21,7 @@ from etcdpy.client import EtcdError
 
 ASK_SECONDS: Final = 3.0
 LONGEST_TEXT: Final = 600
+MOST_PROBLEMS: Final = 10
 OTHERS: Final = "the other hosts"
 NAT_CURE: Final = "if it is behind NAT, start its agent with --advertise-address"
 
@@ -121,7 +122,8 @@ def _row_of_member(member: Member, facts: Facts) -> Row:
         blocked.append(firewalls.cure(OTHERS, address, closed))
     is_leader = response is not None and response.get("leader") == member.id
     slow = ["the member is not compiled, so it is slower: install the wheel or the image"] * (row.compiled is False)
-    return row._replace(healthy=not problems, leader=is_leader, notes=problems or [*blocked, *row.notes, *slow])
+    notes = [*problems, *_reported_problems(facts.reports.get(name, {}))] if problems else [*blocked, *row.notes, *slow]
+    return row._replace(healthy=not problems, leader=is_leader, notes=notes)
 
 
 def _closed_ports(row: Row, facts: Facts, *, responds: bool, has_peers: bool) -> list[int]:
@@ -148,7 +150,13 @@ def _row(name: str, address: str, role: str, report: Mapping[str, Any] | None) -
         return Row(name, address, role, False, False, None, "", ["its agent doesn't report"])
     compiled = report.get("compiled") if role != "plain" and isinstance(report.get("compiled"), bool) else None
     notes = [f"{part}: {_printable(report[part.lower()])}" for part in ("registrar", "DNS") if report.get(part.lower())]
+    notes += _reported_problems(report)
     return Row(name, address, role, True, False, compiled, _printable(report.get("version", "")), notes)
+
+
+def _reported_problems(report: Mapping[str, Any]) -> list[str]:
+    problems = report.get("problems")
+    return [_printable(text) for text in problems[:MOST_PROBLEMS]] if isinstance(problems, list) else []
 
 
 def _printable(value: object) -> str:

@@ -65,6 +65,7 @@ class AppFiles:
     def __init__(self, directory: Directory, ask: AskIssuer) -> None:
         self._directory, self._ask = directory, ask
         self._renewing = Problem("can't renew the certificate of an application")
+        self.problems = (self._renewing,)
 
     async def add(self, request: commands.AddApp) -> list[str]:
         """Returns notes for the user. The key is saved first, so that a repeated command finds its own grant."""
@@ -85,13 +86,18 @@ class AppFiles:
     async def maintain(self) -> None:
         """Raises AgentError and OSError."""
         await self._delete_removed()
+        failures = []
         for name in self._names():
             try:
                 await self._renew(name)
             except Unreachable:
                 raise
             except (AgentError, OSError, ValueError, UnsupportedAlgorithm, x509.InvalidVersion) as error:
-                self._renewing.report(f"{name}: {error}")
+                failures.append(f"{name}: {error}")
+        if failures:
+            self._renewing.report("; ".join(failures))
+        else:
+            self._renewing.clear()
 
     async def _renew(self, name: str) -> None:
         path = files_of(self._directory, name)[1].certificate

@@ -9,13 +9,13 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from dataclasses import replace
 from ipaddress import ip_address, ip_network
 from time import monotonic
 from typing import Any, Final
 
 from etcdpy.agent.docker.projects import Projects
+from etcdpy.agent.problems import Problem
 from etcdpy.registry.containers.container import Container
 from etcdpy.registry.containers.daemon import FAILURES, Daemon
 from etcdpy.registry.containers.names import COMPOSE, compose_service
@@ -40,6 +40,7 @@ class Askers:
         self.projects = Projects()
         self._daemon: Daemon | None = None
         self._has_tried_docker = asyncio.Event()
+        self.identifying = Problem("can't find the container behind a DNS query", is_normal_at_first=True)
         self._one_request = asyncio.Lock()
         self._running: dict[str, Container] = {}
         """By address, as the registrar knows them."""
@@ -93,7 +94,7 @@ class Askers:
             async with asyncio.timeout(WAIT_SECONDS), self._one_request:
                 await self._has_tried_docker.wait()
                 if self._daemon and not self._is_known(client):
-                    with suppress(RuntimeError, *FAILURES):  # the first is for a connection that was closed meanwhile
+                    with self.identifying.attempt(RuntimeError, *FAILURES):  # the first is for a closed connection
                         await self._ask_docker(self._daemon, client)
         except TimeoutError:
             self._rests_until = monotonic() + REST_SECONDS

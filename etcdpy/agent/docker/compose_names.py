@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 from etcdpy.agent.directory import Directory, replace_file
+from etcdpy.agent.problems import Problem, best_effort
 from etcdpy.registry.containers.container import Container
 from etcdpy.registry.containers.names import compose_service
 from etcdpy.registry.dns.wire import encode_labels, encode_name, labels_of
@@ -23,7 +24,8 @@ class ComposeNames:
         self.names: dict[bytes, None] = {}
         """The zone changes them."""
         self._directory = directory
-        with suppress(OSError):
+        self.saving = Problem("can't save the names of Compose services")
+        with best_effort("can't read the names of Compose services", OSError), suppress(FileNotFoundError):
             for line in directory.compose_names.read_bytes().split():
                 with suppress(ValueError):
                     self.names[encode_labels(line.lower().split(b"."))] = None
@@ -45,7 +47,7 @@ class ComposeNames:
                 self._save()
 
     def _save(self) -> None:
-        with suppress(OSError):  # a full disk must not end DNS
+        with self.saving.attempt(OSError):  # a full disk must not end DNS
             if self.names.keys() != self._saved and self._directory.state.exists():  # which it doesn't after `leave`
                 lines = (b".".join(labels_of(name)) + b"\n" for name in self.names)
                 replace_file(self._directory.compose_names, b"".join(lines))

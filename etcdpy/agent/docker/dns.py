@@ -18,7 +18,7 @@ from etcdpy.agent.docker.askers import MOST_CLIENTS, Askers, is_in_network
 from etcdpy.agent.docker.compose_names import ComposeNames
 from etcdpy.agent.docker.containers import docker_url
 from etcdpy.agent.docker.docker_advice import Resolver
-from etcdpy.agent.problems import Problem
+from etcdpy.agent.problems import Problem, best_effort
 from etcdpy.registry.containers.container import Container
 from etcdpy.registry.containers.daemon import FAILURES, Daemon, StaleSocket, connect
 from etcdpy.registry.dns.address import PORT, Address
@@ -44,7 +44,7 @@ class DockerDns:
         self._has_docker = False
         self._asked_at = ""
         """The advised address at the time of a container's query. That query proves nothing about another one."""
-        with suppress(OSError):
+        with best_effort("can't read whether containers use this DNS server", OSError), suppress(FileNotFoundError):
             self._asked_at = directory.asked.read_text(errors="replace")
         self._was_asked = False
         self._bridge_error = ""
@@ -56,6 +56,8 @@ class DockerDns:
         self._seen_at = -math.inf
         self._changed = asyncio.Event()
         self._binding = Problem("can't answer DNS queries on Docker's bridge")
+        self._inspecting = Problem("can't inspect Docker's networks and DNS settings", is_normal_at_first=True)
+        self.problems = (self._inspecting, self.askers.identifying, self.compose_names.saving)
 
     @property
     def problem(self) -> str:
@@ -84,12 +86,14 @@ class DockerDns:
         """Never ends."""
         while True:
             self._has_docker = False
-            with suppress(StaleSocket, *FAILURES):  # the registrar reports them
+            with suppress(StaleSocket, *FAILURES):  # the registrar reports a daemon that it can't connect to
                 async with connect(docker_url()) as daemon:
                     self.askers.use(daemon)
-                    while True:
-                        await self._inspect(daemon, server)
-                        await self._advise_and_wait()
+                    with self._inspecting.attempt(*FAILURES):
+                        while True:
+                            await self._inspect(daemon, server)
+                            self._inspecting.clear()
+                            await self._advise_and_wait()
             self.askers.use(None)
             await self._advise_and_wait()
 
@@ -147,7 +151,7 @@ class DockerDns:
         is_forwarded = clients and self._seen and not docker_advice.is_usable(self._advised) and self._seen.has_domain
         if is_forwarded or any(not Address(one, 0).is_own for one in inside):
             self._asked_at = str(self._advised)
-            with suppress(OSError):  # then the next start waits for another query
+            with best_effort("can't record that containers use this DNS server", OSError):
                 replace_file(self._directory.asked, self._asked_at.encode())
 
     async def _read_settings(self, daemon: Daemon) -> None:

@@ -51,6 +51,8 @@ class Supervisor:
         self._cluster = cluster
         self._adding = Problem("can't add this host's member yet")
         self._moving = Problem("can't update the member's peer URL")
+        self._promoting = Problem("can't promote this host's member yet", is_normal_at_first=True)
+        self.problems = (self._adding, self._moving, self._promoting)
         self._forces_new_cluster = False
         self.is_compiled = False
 
@@ -126,12 +128,9 @@ class Supervisor:
         """Call it only while the member works."""
         own = self.own_member(members)
         await self._choose_peer_host(members)
-        if own is not None and own.peer_urls != (peer_url(self._peer_host),):
-            try:
+        with self._moving.attempt(EtcdError):
+            if own is not None and own.peer_urls != (peer_url(self._peer_host),):
                 await self._store.set_peer_url(own, self._peer_host)
-            except EtcdError as error:
-                self._moving.report(error)
-            else:
                 log.info("the member's peer URL is now %s", peer_url(self._peer_host))
 
     async def reconcile(self, members: Sequence[Member]) -> bool:
@@ -140,9 +139,10 @@ class Supervisor:
         if own is None or own.address != self._state.address or not self._directory.has_data:
             return False
         if own.is_learner:
-            with suppress(EtcdError):  # it has not caught up yet
+            with self._promoting.attempt(EtcdError):  # it must catch up first
                 await self._store.promote(own)
             return False
+        self._promoting.clear()
         if self._state.role is not Role.MEMBER:
             self._become(Role.MEMBER)
             log.info("the member has caught up, and votes")

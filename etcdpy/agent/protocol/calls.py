@@ -7,21 +7,26 @@ and the authority issues those only to hosts that have its key.
 from __future__ import annotations
 
 import asyncio
+import logging
 import random
 import ssl
 from collections.abc import Iterable
-from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
+from cluster.process.log_limit import LogLimit
 from etcdpy.agent.directory import Directory
 from etcdpy.agent.errors import AgentError, Duplicate, InvalidMessage, Removed, Unreachable
 from etcdpy.agent.protocol import messages, wire
 from etcdpy.agent.protocol.dispatch import Request, ResponseT
 from etcdpy.agent.trust import credentials
 from etcdpy.agent.trust.tokens import GET_ANOTHER, Token
+from etcdpy.base.moved import logger_name
 from etcdpy.base.pki.certificates import CLOCK_SKEW
+
+log = logging.getLogger(logger_name(__name__))
+_invalid_responses: Final = LogLimit(60.0)
 
 CALL_SECONDS: Final = 3.0
 CHECK_JOIN: Final = (
@@ -96,8 +101,13 @@ async def ask_all(directory: Directory, hosts: Iterable[str], request: Request[R
     """The responses of those that are up, and don't refuse."""
 
     async def ask_one(host: str) -> ResponseT | None:
-        with suppress(AgentError):
+        try:
             return await ask(host, tls, request, CALL_SECONDS)
+        except InvalidMessage as error:
+            if _invalid_responses.passes():
+                log.warning("%s: %s", host, error)
+        except AgentError as error:  # it is down, is too old for the call, or has logged its own failure
+            log.debug("%s: %s", host, error)
         return None
 
     tls, asked = context_of(directory), list(set(hosts))

@@ -15,7 +15,7 @@ from etcdpy.agent.docker.silence import SilentHosts
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.member import firewalls
 from etcdpy.agent.member.supervisor import Supervisor
-from etcdpy.agent.problems import Problem
+from etcdpy.agent.problems import Problem, best_effort
 from etcdpy.agent.protocol import messages
 from etcdpy.agent.server_host.agent_port import AgentPort
 from etcdpy.agent.store import Member, Store
@@ -66,6 +66,8 @@ class MemberHost:
         self.port = AgentPort(directory, state, self._authority, self._roster, store)
         cluster = credentials.fingerprint(self._authority.key.public_key())
         self.supervisor = Supervisor(directory, state, store, cluster)
+        self._demoting = Problem("the cluster has removed this host's member, but it can't become a plain host")
+        self.problems = (self._updating_users, self._demoting, self._roster.saving, *self.supervisor.problems)
         self._serving = tasks.start(self.port.serve())
         self._supervising = tasks.start(self._supervise())
         self._watching = tasks.start(self._remove_silent_hosts())
@@ -144,12 +146,11 @@ class MemberHost:
         await self.supervisor.run()
         await self._tasks.stop(self._watching)
         await self._tasks.stop(self._serving)
-        problem = Problem("the cluster has removed this host's member, but it can't become a plain host")
         while self._state.role.has_member:
             try:
                 self._become_plain()
             except OSError as error:  # a full disk must not end DNS
-                problem.report(error)
+                self._demoting.report(error)
                 await asyncio.sleep(RETRY_SECONDS)
 
     async def stop(self) -> None:
@@ -184,7 +185,7 @@ class MemberHost:
                 " with --force"
             )
         if own is not None:
-            with suppress(OSError):
+            with best_effort("can't exchange the roster before leaving", OSError):
                 await self.port.exchange()  # it may be the only one that knows a host
             await self._hand_over(own, voters)
             self._store.use([member.address for member in voters if member.address] or self._state.endpoints)
@@ -196,7 +197,7 @@ class MemberHost:
                     f"the cluster keeps this member: {error}. Start the members that are down, or remove them first"
                 ) from None
         await self.stop()
-        with suppress(OSError):
+        with suppress(OSError):  # the directory is about to be cleared
             self._become_plain()
 
     async def _hand_over(self, own: Member, voters: Sequence[Member]) -> None:

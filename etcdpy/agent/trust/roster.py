@@ -13,13 +13,13 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable
-from contextlib import suppress
 from pathlib import Path
 from time import monotonic
 from typing import Final
 
 from etcdpy.agent.directory import Directory, State, replace_file
 from etcdpy.agent.errors import AgentError
+from etcdpy.agent.problems import Problem
 from etcdpy.agent.trust import credentials
 from etcdpy.agent.trust.entries import Entry, Host, from_row, to_row
 from etcdpy.agent.trust.grants import Grant
@@ -73,6 +73,7 @@ class Roster:
         self._directory = directory
         self._authority = authority
         self._entries = {entry.id: entry for entry in read_entries(directory.roster)}
+        self.saving = Problem("can't save the roster")
         self._aged_at = self._saved_at = monotonic()
         revoked = {id for id in credentials.revoked_hosts(directory) if not self.is_removed(id)}
         # If the only member has lost the file, the CRL is all that keeps removed hosts out.
@@ -162,7 +163,7 @@ class Roster:
             if removed != _removed(self.entries):
                 credentials.write_revocations(self._directory, self._authority, removed)
         elif removed and self._aged_at - self._saved_at >= SAVE_AGES_SECONDS:
-            with suppress(OSError):  # a full disk only keeps them longer
+            with self.saving.attempt(OSError):  # a full disk only keeps them longer
                 self._save(merged)
         self._entries = merged
 
@@ -176,6 +177,7 @@ class Roster:
     def _save(self, entries: dict[str, Entry]) -> None:
         write_entries(self._directory.roster, entries.values())
         self._saved_at = self._aged_at
+        self.saving.clear()
 
 
 def _newer(one: Entry, other: Entry) -> Entry:
