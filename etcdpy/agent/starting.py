@@ -26,8 +26,8 @@ from etcdpy.agent.protocol import calls, messages, versions
 from etcdpy.agent.store import Store
 from etcdpy.agent.trust import credentials
 from etcdpy.agent.trust.credentials import why_unusable
-from etcdpy.agent.trust.entries import Host
-from etcdpy.agent.trust.roster import member_addresses, parse_name, read_hosts, write_entries
+from etcdpy.agent.trust.entries import Host, read_hosts, write_entries
+from etcdpy.agent.trust.roster import member_addresses, parse_name
 from etcdpy.agent.trust.tokens import GET_ANOTHER, Token
 from etcdpy.base.names import aio
 from etcdpy.base.names.resolver import DnsError

@@ -15,8 +15,7 @@ from etcdpy.agent.errors import Unreachable
 from etcdpy.agent.member import firewalls
 from etcdpy.agent.protocol import calls, messages, versions
 from etcdpy.agent.store import Member, Store
-from etcdpy.agent.trust.entries import Host
-from etcdpy.agent.trust.roster import read_hosts
+from etcdpy.agent.trust.entries import Host, read_hosts
 from etcdpy.client import EtcdError
 
 ASK_SECONDS: Final = 3.0

@@ -14,8 +14,8 @@ from etcdpy.agent.applications.files import files_of
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.protocol import calls
 from etcdpy.agent.trust import credentials
+from etcdpy.agent.trust.entries import read_entries
 from etcdpy.agent.trust.grants import Grant
-from etcdpy.agent.trust.roster import read_entries
 from etcdpy.base.protocol.methods import METHODS, Who
 from etcdpy.client import EtcdError
 from tests.faults.test_agent_apps import app, are_denied, clients

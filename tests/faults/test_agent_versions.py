@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from etcdpy.agent.trust.roster import read_entries
+from etcdpy.agent.trust.entries import read_entries
 from tests.faults.test_agent import SECONDS, agents, pytestmark  # noqa: F401
 from tests.faults.test_rolling_upgrade import previous  # noqa: F401
 from tests.support.cluster import eventually

@@ -15,7 +15,7 @@ from typing import Any, Final
 from etcdpy.agent.directory import Directory
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.trust import credentials
-from etcdpy.agent.trust.roster import read_hosts
+from etcdpy.agent.trust.entries import read_hosts
 from etcdpy.base.names.resolver import DnsError
 
 NOT_ADMITTED: Final = "this host has a new address, and no other agent has confirmed yet that it is not a copy"

@@ -9,9 +9,13 @@ this module is the only one that knows how a grant is packed into them:
 
 from __future__ import annotations
 
+import json
 import math
+from collections.abc import Iterable
+from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
+from etcdpy.agent.directory import replace_file
 from etcdpy.agent.trust.grants import Grant, Rights
 
 _GRANT_MARK: Final = "app:"
@@ -72,3 +76,19 @@ def _unpack_grant(id: str, removed_for: float, version: int, name: str, content:
         case [host, "read-only" | "read-write" as access, prefix] if version == _GRANT_VERSION:
             return Grant(id, name.removeprefix(_GRANT_MARK), host, Rights(prefix, access == "read-only"), removed_for)
     return UnreadableGrant(id, removed_for, version, name, content)
+
+
+def read_entries(path: Path) -> list[Entry]:
+    """Without a valid file, the next exchange brings them back."""
+    try:
+        return [from_row(row) for row in json.loads(path.read_bytes())]
+    except (FileNotFoundError, ValueError, TypeError):
+        return []
+
+
+def write_entries(path: Path, entries: Iterable[Entry]) -> None:
+    replace_file(path, json.dumps(sorted(map(to_row, entries))).encode() + b"\n")
+
+
+def read_hosts(path: Path) -> list[Host]:
+    return [entry for entry in read_entries(path) if isinstance(entry, Host)]

@@ -11,8 +11,6 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from etcdpy.server.login.applications import user_of
-
 LONGEST_NAME: Final = 40
 LONGEST_PREFIX: Final = 255
 AGENTS_KEYS: Final = "/_agent/"
@@ -40,6 +38,9 @@ class Grant(NamedTuple):
 
     @property
     def user(self) -> str:
+        # Imported late: the member's process loads this module before it selects the compiled modules.
+        from etcdpy.server.login.applications import user_of
+
         return user_of(self.name, self.id)
 
     @property

@@ -10,18 +10,16 @@ for a moment would let all removed hosts in again. A removal is as old as the ti
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterable
-from pathlib import Path
 from time import monotonic
 from typing import Final
 
-from etcdpy.agent.directory import Directory, State, replace_file
+from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.problems import Problem
 from etcdpy.agent.trust import credentials
-from etcdpy.agent.trust.entries import Entry, Host, from_row, to_row
+from etcdpy.agent.trust.entries import Entry, Host, read_entries, to_row, write_entries
 from etcdpy.agent.trust.grants import Grant
 from etcdpy.base.pki.certificates import MAX_COMMON_NAME, KeyPair
 
@@ -44,22 +42,6 @@ def parse_name(text: str) -> str:
             f"{text[:100]!r}: expected at most {LONGEST_NAME} letters, digits, dots, dashes or underscores"
         )
     return text
-
-
-def read_entries(path: Path) -> list[Entry]:
-    """Without a valid file, the next exchange brings them back."""
-    try:
-        return [from_row(row) for row in json.loads(path.read_bytes())]
-    except (FileNotFoundError, ValueError, TypeError):
-        return []
-
-
-def write_entries(path: Path, entries: Iterable[Entry]) -> None:
-    replace_file(path, json.dumps(sorted(map(to_row, entries))).encode() + b"\n")
-
-
-def read_hosts(path: Path) -> list[Host]:
-    return [entry for entry in read_entries(path) if isinstance(entry, Host)]
 
 
 def member_addresses(state: State, hosts: Iterable[Host]) -> set[str]:

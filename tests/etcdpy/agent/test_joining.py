@@ -17,7 +17,7 @@ from etcdpy.agent.directory import Role
 from etcdpy.agent.errors import AgentError
 from etcdpy.agent.server_host.agent_port import AgentPort
 from etcdpy.agent.trust import credentials
-from etcdpy.agent.trust.roster import read_hosts
+from etcdpy.agent.trust.entries import read_hosts
 from etcdpy.base.pki.files import read_pair
 from etcdpy.registry.dns.address import Address
 from tests.support.agents import SECONDS, new_address, refusal
