@@ -31,8 +31,11 @@ def test_hosts_join_use_and_leave_a_server_host_of_another_version(agents, previ
 
     if is_server_old:  # an old member can't join a cluster whose version has risen
         second.start("--join", first.address, token=first.ask("token --member"))
+        third = agents("third")
+        third.program = old
+        third.start("--join", second.address, token=second.ask("token --member"))
         for agent in (first, second):
-            eventually(lambda agent=agent: [*health_at(agent).values()] == [True] * 3, "healthy hosts", SECONDS)
+            eventually(lambda agent=agent: [*health_at(agent).values()] == [True] * 4, "healthy hosts", SECONDS)
         if has_apps:
             first.ask("app add blog --prefix /blog/")
             second.ask("app add wiki --prefix /wiki/")
