@@ -15,6 +15,7 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from cluster.storage.disk import Disk, sync_failure, write_failure, writing
+from cluster.storage.failures import DiskFull
 
 ROOM_STEP_BYTES = 1 << 20
 SUFFIX: Final = ".wal"
@@ -92,12 +93,21 @@ class SegmentFile:
     def extend(self, steps: int = 1) -> None:
         """Adds space. All steps share one fsync, so that a slow disk can catch up with a large backlog."""
         self.check_size()
-        end = self.allocated + steps * ROOM_STEP_BYTES
-        for offset in range(self.allocated, end, ROOM_STEP_BYTES):
-            with writing(self.path, offset):
-                self._disk.pwrite(self.handle, _zeros(ROOM_STEP_BYTES), offset)
-        self.sync()
-        self.allocated = end
+        end = self.allocated
+        try:
+            for _ in range(steps):
+                with writing(self.path, end):
+                    self._disk.pwrite(self.handle, _zeros(ROOM_STEP_BYTES), end)
+                end += ROOM_STEP_BYTES
+        except DiskFull:
+            self._count_space(end)
+            raise
+        self._count_space(end)
+
+    def _count_space(self, end: int) -> None:
+        if end > self.allocated:
+            self.sync()
+            self.allocated = end
 
     def reserve(self, end: int) -> None:
         """Adds space until there is enough for a record with this end."""
