@@ -21,8 +21,10 @@ def test_a_closed_client_ends_its_watches_and_keeps_no_lock(etcd: Client, make_c
     watch = client.watch("/a")
     lock = client.lock("/lock", ttl=10)
     lock.__enter__()
-    threading.Timer(0.1, client.close).start()
+    closing = threading.Timer(0.1, client.close)
+    closing.start()
     assert list(watch) == []
+    closing.join()  # the watch ends before `close` returns
     for call in (lambda: lock.__exit__(None, None, None), lambda: client.get("/")):
         with pytest.raises(ClientClosed):
             call()

@@ -101,7 +101,7 @@ def test_lost_answers_to_refreshes_and_changes_wake_nobody_twice(etcd: Client, f
 def test_a_value_that_somebody_has_changed_is_restored(etcd: Client) -> None:
     entry = entry_of(etcd, ttl=1)
     etcd.run(entry.update())
-    etcd.update(KEY, "nonsense", ttl=1)
+    etcd.set(KEY, "nonsense", ttl=1)  # on a busy machine, the entry may have expired already
     eventually(lambda: bool(etcd.run(entry.update())) and etcd.get(KEY).value == "10.0.0.1:80", "the old value")
 
 
