@@ -43,13 +43,15 @@ def _head(result: Result) -> Iterator[str]:
 
 
 def _table(result: Result) -> Iterator[str]:
-    yield f"| work | goal | etcd {result.versions[ETCD]} | etcdpy {result.versions[ETCDPY]} | ratio | reached |"
-    yield "|---|---|---:|---:|---:|---|"
+    yield "Each ratio is etcdpy's figure divided by etcd's. A dash means that there is no measurement or ratio."
+    yield ""
+    yield f"| workload | etcd {result.versions[ETCD]} | etcdpy {result.versions[ETCDPY]} | ratio | better is |"
+    yield "|---|---:|---:|---:|---|"
     for row_result in result.row_results():
         yield _line(row_result)
     if plain := result.plain_results():
-        yield from ("", "The headline rows with plain Python, which is what `pip install` gives:", "")
-        yield from ("| work | etcd | etcdpy | ratio |", "|---|---:|---:|---:|")
+        yield from ("", "The headline rows with pure Python, which is what `pip install` gives:", "")
+        yield from ("| workload | etcd | etcdpy | ratio |", "|---|---:|---:|---:|")
         yield from (f"| {row_result.row.work} | {_figures(row_result)} |" for row_result in plain)
 
 
@@ -58,14 +60,14 @@ def _leader_cpu(result: Result) -> Iterator[str]:
     found = (evaluate(row, result.rounds[ETCD], result.rounds[ETCDPY]) for row in rows)
     if measured := [one for one in found if one.etcd or one.etcdpy]:
         yield "The leader's CPU time for each call. etcd spreads it over all cores, and etcdpy uses one:"
-        yield from ("", "| work | etcd | etcdpy | ratio |", "|---|---:|---:|---:|")
+        yield from ("", "| workload | etcd | etcdpy | ratio |", "|---|---:|---:|---:|")
         yield from (f"| {row_result.row.work} | {_figures(row_result)} |" for row_result in measured)
 
 
 def _line(row_result: RowResult) -> str:
     row = row_result.row
-    reached = {True: "yes", False: "**no**", None: "not measured"}[row_result.met]
-    return f"| {row.work} | {row.goal} | {_figures(row_result)} | {reached} |"
+    better = "higher" if row.goal.more_is_better else "lower"
+    return f"| {row.work} | {_figures(row_result)} | {better} |"
 
 
 def _figures(row_result: RowResult) -> str:

@@ -25,17 +25,17 @@ def line(report: str, start: str) -> str:
     return next(line for line in report.splitlines() if line.startswith(f"| {start}"))
 
 
-def test_a_row_shows_goal_values_and_ratio() -> None:
+def test_a_row_shows_values_and_ratio() -> None:
     report = markdown(result({"put.64.rate": 10_000.0}, {"put.64.rate": 25_000.0}))
     assert line(report, "PUT on the leader, 64 connections |") == (
-        "| PUT on the leader, 64 connections | ≥ 2 x | 10,000/s | 25,000/s | 2.50 | yes |"
+        "| PUT on the leader, 64 connections | 10,000/s | 25,000/s | 2.50 | higher |"
     )
 
 
 def test_plain_python_has_its_own_rows():
     measured = result({"get.rate": 10.0, "put.64.rate": 10.0}, {"get.rate": 20.0})
     measured.rounds[PLAIN] = [{"get.rate": 12.0}]
-    plain = markdown(measured).partition("plain Python")[2]
+    plain = markdown(measured).partition("pure Python")[2]
     assert line(plain, "GET, 64") == "| GET, 64 connections | 10/s | 12/s | 1.20 |"
     assert "PUT on the leader" not in plain
 
@@ -48,13 +48,16 @@ def test_the_report_has_the_leaders_cpu_time_and_the_mean_of_the_go_clients_rati
     assert line(times, "Go client") == "| Go client: Put, 64 callers | 80 µs | 20 µs | 0.25 |"
 
 
-def test_missed_goals_are_marked() -> None:
-    assert line(markdown(result({"get.rate": 10.0}, {"get.rate": 11.0})), "GET, 64").endswith("| 1.10 | **no** |")
+def test_a_row_that_etcd_wins_is_shown_with_its_spread_and_no_grade() -> None:
+    rounds = {ETCD: [{"get.rate": 10.0}] * 3, ETCDPY: [{"get.rate": rate} for rate in (4.0, 5.0, 7.0)]}
+    report = markdown(result({}, {})._replace(rounds=rounds))
+    assert line(report, "GET, 64") == "| GET, 64 connections | 10/s | 5/s | 0.50 (0.40-0.70) | higher |"
+    assert "goal" not in report
 
 
 def test_failed_measurements_are_listed() -> None:
     report = markdown(result({}, {}, "round 1/1 etcdpy https: m0 ended with 2"))
-    assert line(report, "PUT over HTTPS").endswith("| - | - | - | not measured |")
+    assert line(report, "PUT over HTTPS").endswith("| - | - | - | higher |")
     assert "- round 1/1 etcdpy https: m0 ended with 2" in report
 
 
