@@ -24,8 +24,13 @@ def _restore_error(kind: type[E], args: tuple[object, ...]) -> E:
 
 
 class ClusterError(Exception):
-    """`text` is what etcd 3.4 says (etcdserver/errors.go), and the server's clients compare it. `str()` leaves out its
-    prefix, because a program that uses this package runs no etcd."""
+    """The base class of errors from requests to the cluster.
+
+    Unless a subclass states that the request had no effect, a failed write may still be committed.
+
+    Attributes:
+        text: etcd 3.4's message, which the server's clients compare. `str()` omits its `etcdserver:` prefix.
+    """
 
     text = "etcdserver: request cancelled"
 
@@ -49,29 +54,31 @@ class Stopped(ClusterError):
 
 
 class RequestTimeout(ClusterError):
+    """The request did not complete in time. It may still take effect."""
+
     text = "etcdserver: request timed out"
 
 
 class RequestTimeoutLeaderFailure(RequestTimeout):
-    """The leader changed while the request waited."""
+    """The request timed out, and the leader changed while it was pending. It may still take effect."""
 
     text = "etcdserver: request timed out, possibly due to previous leader failure"
 
 
 class LeaderChanged(ClusterError):
-    """The request was for the leader of one term, and this member is not that. It had no effect."""
+    """The request was meant for the leader of a specific term, which this member is not. It had no effect."""
 
     text = "etcdserver: leader changed"
 
 
 class LeadershipLost(ClusterError):
-    """The block of `leadership()` was cancelled, because this member no longer leads."""
+    """A `leadership()` block was cancelled because this member is no longer the leader."""
 
     text = "this member no longer leads"
 
 
 class TooManyRequests(ClusterError):
-    """The request was refused before it was proposed. It had no effect."""
+    """The member is overloaded, and rejected the request before proposing it. It had no effect."""
 
     text = "etcdserver: too many requests"
 
@@ -93,19 +100,19 @@ class NoSpace(ClusterError):
 
 
 class RequestTooLarge(ClusterError):
-    """The request was refused before it was proposed. It had no effect."""
+    """The request exceeds the size limit, and was rejected before it was proposed. It had no effect."""
 
     text = "etcdserver: request is too large"
 
 
 class NotEnoughStartedMembers(ClusterError):
-    """A membership change that would lose the majority (`--strict-reconfig-check`). It had no effect."""
+    """A membership change was rejected because it would lose the quorum (`--strict-reconfig-check`)."""
 
     text = "etcdserver: re-configuration failed due to not enough started members"
 
 
 class Unhealthy(NotEnoughStartedMembers):
-    """The same change can succeed when the unreachable members are back."""
+    """A membership change was rejected because members are unreachable. It can succeed once they are back."""
 
     text = "etcdserver: unhealthy cluster"
 

@@ -57,21 +57,27 @@ POLL_SECONDS = 0.005
 
 
 class ReplicaConfig(NamedTuple):
-    """`name` and `client_urls` are published to the other members. Without a leader, an election begins after
-    `election_ticks` to twice as many ticks. `strict_reconfig` refuses membership changes that would lose the quorum. A
-    snapshot is created after `snapshot_count` commands. `version` is this program's, such as "0.2". `since` returns the
-    first version that knows a command, as such a text or a `Version`. If it raises ValueError for a peer's command, the
-    leader refuses that. A text in place of the function holds for all commands."""
+    """The timing, snapshot and version settings of a member."""
 
     name: str = ""
+    """The member's name, published to the other members."""
     client_urls: tuple[str, ...] = ()
+    """The member's client URLs, published to the other members."""
     tick_seconds: float = 0.1
+    """The duration of a Raft tick, which is also the heartbeat interval."""
     election_ticks: int = 10
+    """Without a leader, an election starts after between this many and twice this many ticks."""
     request_timeout_seconds: float = 7.0
+    """The time after which a request fails with `RequestTimeout`."""
     strict_reconfig: bool = False
+    """Reject membership changes that would lose the quorum."""
     snapshot_count: int = 100_000
+    """The number of commands after which a snapshot is created."""
     version: str = str(FIRST)
+    """This program's version, such as `0.2`."""
     since: Callable[[Any], Version | str] | str = known_from_the_start
+    """A function that returns the first version to support a command, or one version string for all commands. If the
+    function raises `ValueError` for a peer's command, the leader rejects the command."""
 
 
 class ReplicaTransport(TransportPort, PeersPort, Protocol):
@@ -85,10 +91,10 @@ class ReplicaTransport(TransportPort, PeersPort, Protocol):
 
 
 class Replica:
-    """Replicates the commands that are proposed to `node`, and applies them to the state machine.
+    """A low-level member that connects Raft, storage, a transport and a state machine.
 
-    `start` begins its work, and `stop` ends it. `ended` is set when the member must stop: it was removed from the
-    cluster, it has lost data, or its work has failed.
+    Most programs should use `open_member` instead. Call `start`, propose commands to `node`, and call `stop` at
+    shutdown or when `ended` is set.
     """
 
     def __init__(
@@ -99,17 +105,29 @@ class Replica:
         runtime: Runtime,
         config: ReplicaConfig = ReplicaConfig(),  # noqa: B008 - immutable
     ) -> None:
-        """Restores the state from the newest snapshot. Raises CorruptSnapshot, DataLost, ProgramTooOld."""
+        """The constructor restores the state from the newest snapshot.
+
+        It can raise `CorruptSnapshot`, `DataLost` or `ProgramTooOld`.
+        """
         self.id = files.metadata.member_id
+        """The member ID."""
         self.ended = asyncio.Event()
+        """An event that is set when the member must stop: it was removed, lost data or failed."""
         self.removed = False
+        """Whether the member was removed from the cluster."""
         self.storage = files.storage
+        """The durable Raft log."""
         self.snapshots = files.snapshots
+        """The snapshot files."""
         self.transport = transport
+        """The connections to the other members."""
         self.membership = Membership(files.metadata.cluster_id)
+        """The cluster's members as of the last applied entry."""
         version = ClusterVersion(config.version, config.since)
         self.election_seconds = config.election_ticks * config.tick_seconds
+        """The election timeout."""
         self.config = config
+        """The settings passed to the constructor."""
         self._runtime = runtime
         self._clock_file = files.clock_file
         self._checks: list[Callable[[], object]] = []
@@ -143,7 +161,9 @@ class Replica:
         )
         self._applier.restore(newest)
         self.first_state = self._applier.first_state
+        """Tracks whether the initial members have agreed on their initial state."""
         self.committed_log = CommittedLog(self.storage, files.snapshots, self._applier, self.membership, self._raw)
+        """Read access to the committed entries."""
         self._committed_at_start = self._raw.commit
         self._clock = ClusterClock(runtime.monotonic_ns, runtime.wall_ns, self._clock_file.load())
         self._clock.not_before(self._applier.stamp_ns)
@@ -171,6 +191,7 @@ class Replica:
             applying=self._slow_commands,
             adds_data=getattr(state_machine, "adds_data", None),
         )
+        """Accepts proposals, reads and membership changes."""
         self._handover = DiskHandover(self.node, config.election_ticks)
         self._slow_disks = SlowDisks(
             self.node, self._raw, self.storage, window, config.election_ticks, config.tick_seconds
@@ -204,6 +225,7 @@ class Replica:
         self._upgrade = Upgrade(self.node, version, self._founds)
         self._leaving = Leaving(self._raw, self.membership, self._applier)
         self.unknown_peers = UnknownPeers(self.id, self.membership, transport, runtime.monotonic)
+        """Handles connections from peers that are not in `membership`."""
         self._data_loss: DataLossCheck | None = None
         if files.directory_file is not None:
             self._data_loss = DataLossCheck(files.directory_file, self.storage, self.node, runtime, self._data_lost)
@@ -212,13 +234,13 @@ class Replica:
     # Start and stop
 
     def connect(self) -> None:
-        """Connects to the other members and tells them this member's name and client URLs. `start` does this, too."""
+        """Connect to the other members, and publish this member's name and client URLs. `start` calls this."""
         self._sync_peers()
         self.transport.start(self)
         self._publish()
 
     def start(self) -> None:
-        """Takes part in the cluster from now on. Call it in the running event loop."""
+        """Start participating in the cluster. Requires a running event loop."""
         self.connect()
         self._work = self.node.start()
         self._ticking = asyncio.create_task(self._tick_forever())
@@ -226,7 +248,7 @@ class Replica:
             task.add_done_callback(lambda _: self.ended.set())
 
     async def wait(self) -> None:
-        """Returns when `ended` is set. Raises the exception that ended the work or the ticks, or DataLost."""
+        """Wait until `ended` is set. Raises `DataLost` or the exception that stopped the member, if any."""
         await self.ended.wait()
         if self._data_loss is not None and self._data_loss.error is not None:
             raise self._data_loss.error
@@ -235,9 +257,16 @@ class Replica:
                 task.result()
 
     async def stop(self, seconds: float = math.inf, on_damage: Callable[[], object] = bool) -> None:
-        """Transfers the leadership, answers all waiting requests, makes a checkpoint, and closes connections and
-        files. It waits for `seconds` in all, unless a call to the disk hangs. But a member with damaged files calls
-        `on_damage` and takes as long as it needs, because its memory has the only copy."""
+        """Shut the member down gracefully.
+
+        This transfers the leadership, responds to pending requests, writes a checkpoint, and closes connections and
+        files.
+
+        Args:
+            seconds: The total time allowed, unless a disk operation hangs.
+            on_damage: Called if the member's files are damaged. `seconds` is then ignored, because the only copy of the
+                state is in memory.
+        """
         now = self._runtime.monotonic
         end = now() + seconds
         if self.disk.status.damage:
@@ -314,20 +343,23 @@ class Replica:
     # Regular work
 
     def at_each_tick(self, check: Callable[[], object]) -> None:
-        """Calls `check` at each tick from now on. If it raises an exception, the member stops."""
+        """Register a callback for every tick. If it raises an exception, the member stops."""
         self._checks.append(check)
 
     def after_each_ready(self, observe: Callable[[], object]) -> None:
-        """Calls `observe` from now on, whenever the leader or the replicated state may have changed."""
+        """Register a callback that runs whenever the leader or the replicated state may have changed."""
         self._observers.append(observe)
 
     def at_index(self, index: int, observe: Callable[[], object]) -> None:
-        """Calls `observe` when the state has exactly the entries up to this index. That never happens if it has later
-        ones already, or if a snapshot brings the index. Each call replaces the previous one."""
+        """Call `observe` when exactly the entries up to `index` have been applied.
+
+        The callback never runs if the state is already past the index, or reaches it through a snapshot. Each call
+        replaces the previous callback.
+        """
         self._applier.at_index(index, observe)
 
     def while_replaying(self, work: Callable[[], object]) -> None:
-        """Calls `work` between the parts of the log that was committed before the start. No tick may come then."""
+        """Register a callback that runs between batches of the log replay at startup, when ticks may not occur."""
         self._replay_work.append(work)
 
     async def _tick_forever(self) -> None:
@@ -336,6 +368,7 @@ class Replica:
             self.tick()
 
     def tick(self) -> None:
+        """Advance Raft by one tick, and run the periodic checks. After `start`, this happens automatically."""
         self.disk.tick()
         self._handover.tick()
         self._slow_disks.tick()
@@ -397,18 +430,24 @@ class Replica:
     # Reports of the transport
 
     def receive(self, message: Message) -> None:
+        """Handle a Raft message from another member. Called by the transport."""
         self.node.receive(message)
 
     def report_unreachable(self, member_id: int) -> None:
+        """Report that messages to a member are being lost. Called by the transport."""
         self.node.report_unreachable(member_id)
 
     def report_snapshot(self, member_id: int, ok: bool) -> None:
+        """Report whether a snapshot reached a member. Called by the transport."""
         self.node.report_snapshot(member_id, ok)
         if not ok:
             self.disk.suspect_snapshot()
 
     def report_removed(self) -> None:
-        """A leader that was removed first informs a majority. Then it is no leader any more (see `Leaving`)."""
+        """Report that this member was removed from the cluster, which sets `removed` and `ended`.
+
+        A leader ignores the report, because it must first inform a majority and step down (see `Leaving`).
+        """
         if self.node.is_leader or self.node.stopping:
             return
         if not self.removed:
@@ -417,4 +456,5 @@ class Replica:
         self.ended.set()
 
     def report_unknown_peer(self, member_id: int, urls: Sequence[str]) -> None:
+        """Report a connection from a peer that is not a known member. Called by the transport."""
         self.unknown_peers.check(member_id, urls)

@@ -10,21 +10,20 @@ from cluster.members.cluster_version import FIRST, Version
 
 class _PositionTuple(NamedTuple):
     raft_index: int
+    """The index of the log entry."""
     raft_term: int
+    """The term of the log entry."""
     now_ns: int
+    """The cluster time when the leader appended the entry, in nanoseconds since the Unix epoch. It never decreases.
+    `apply` must not use any other clock."""
 
 
 class Position(_PositionTuple):
-    """The position of a batch of commands in the log. It is the same on every member and in every replay.
-
-    `now_ns` is the cluster time in nanoseconds since the Unix epoch, when the leader added the entry. It never
-    decreases. `apply` must not use any other clock.
-
-    `version` is the cluster's version when the commands were committed, so `apply` can keep the old meaning of old
-    commands. It is no item of the tuple, because programs unpack the other three.
-    """
+    """The position of a batch of commands in the log. It is the same on every member and in every replay."""
 
     version: Version = FIRST
+    """The cluster version when the commands were committed, so that `apply` can preserve the meaning of old commands.
+    It is not part of the tuple, because programs unpack the other three fields."""
 
     def __new__(cls, raft_index: int, raft_term: int, now_ns: int, version: Version = FIRST) -> Self:
         position = tuple.__new__(cls, (raft_index, raft_term, now_ns))
@@ -44,18 +43,25 @@ class DumpFailed(Exception):
 
 
 class FrozenState(Protocol):
-    """A state machine's state at one moment. Later commands don't change it."""
+    """A point-in-time view of a state machine, returned by its `freeze` method. Later commands don't change it."""
 
     def dump(self) -> Iterator[bytes]:
-        """Like `StateMachine.dump`, once. The event loop waits for each piece, so it must be quick. It may be empty."""
+        """Serialize the frozen state in the format of `StateMachine.dump`. Called once.
 
-    def close(self) -> None: ...
+        Producing a chunk blocks the event loop, so it must be fast. Chunks may be empty.
+        """
+
+    def close(self) -> None:
+        """Release the resources of the frozen state."""
 
 
 class StateMachine(Protocol):
-    """The same commands at the same positions must give the same state and results on every member.
+    """The interface of the application state that a cluster replicates.
 
-    More members are optional:
+    It must be deterministic: the same commands at the same positions must give the same state and results on every
+    member.
+
+    These methods and attributes are optional:
 
     - `expected_seconds(commands) -> float` is a rough time for applying them to the present state. With it, slow
       commands take turns with others (`window`), and cause no election (`slow_commands`).
@@ -76,17 +82,24 @@ class StateMachine(Protocol):
     """
 
     def apply(self, commands: Sequence[Any], position: Position) -> Sequence[Any]:
-        """Applies a batch of commands in order, and returns one result for each. A refusal is a result, too. A command
-        is a msgpack value. Arrays are lists, and text is `str` with surrogateescape.
+        """Apply a batch of commands in order, and return one result for each.
 
-        The only exception is UnknownCommand, for a command of a newer program. Then this member stops."""
+        A command is a msgpack value: arrays are lists, and strings are decoded with `surrogateescape`. To reject a
+        command, return the error as its result.
+
+        Raises:
+            UnknownCommand: The command requires a newer program, so the member stops. No other exception is allowed.
+        """
 
     def membership_changed(self, position: Position) -> None:
-        """Called after each membership change. Some state machines count these, too, as in etcd."""
+        """Handle a membership change, for example to count it in an index as etcd does."""
 
     def dump(self) -> Iterator[bytes]:
-        """Yields the whole state as pieces of at most about 1 MiB. The caller applies no commands before the end of the
-        iterator. Without `freeze`, a forked child process runs it, unless the `Runtime` has no `run_in_child`."""
+        """Serialize the whole state as chunks of up to about 1 MiB.
+
+        No commands are applied until the iterator is exhausted. Without `freeze`, this runs in a forked process if the
+        `Runtime` provides `run_in_child`. `open_member` never forks.
+        """
 
     def load(self, pieces: Iterable[bytes]) -> None:
-        """Replaces the whole state by the pieces from `dump`."""
+        """Replace the whole state with the chunks that `dump` produced."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 class RaftError(Exception):
-    """The base class of all exceptions here."""
+    """The base class of this package's exceptions."""
 
 
 class ProposalDropped(RaftError):
@@ -16,7 +16,7 @@ class ConfChangeRefused(ProposalDropped):
 
 
 class InvalidMessage(RaftError):
-    """A message that a correct member never sends. It was ignored, and the caller should log it."""
+    """A message arrived that a correct member would never send. It was ignored; log the error and continue."""
 
 
 StepRefused = InvalidMessage

@@ -53,28 +53,52 @@ class ProgressStatus(NamedTuple):
 
 
 class Status(NamedTuple):
-    """The state of a member, for monitoring. Only a leader has `progress`, with an entry for each other member."""
+    """The state of a member, for monitoring."""
 
     id: int
+    """This member's ID."""
     term: int
+    """The current term."""
     vote: int
+    """The candidate that this member voted for in this term, or `NONE`."""
     lead: int
+    """The leader's ID, or `NONE`."""
     role: Role
+    """This member's role."""
     commit: int
+    """The highest index known to be committed."""
     applied: int
+    """The last applied index."""
     last_index: int
+    """The index of the last log entry."""
     lead_transferee: int
+    """The target of a leadership transfer in progress, or `NONE`."""
     conf_state: ConfState
+    """The current voters and learners."""
     progress: dict[int, ProgressStatus]
+    """The replication progress of each other member. Empty except on the leader."""
 
 
 class RawNode:
-    """One member. The beginning of this file explains how to use it."""
+    """The Raft algorithm for one member, without I/O, clocks or threads.
+
+    Pass in ticks, messages and proposals. Then perform the work in each `Ready`, and call `advance`.
+
+    Example:
+        storage = MemoryStorage(ConfState(voters=(1,)))  # one member, so no messages
+        node = RawNode(Config(id=1, random=random.Random()), storage)
+        node.campaign()
+        while node.has_ready():
+            ready = node.ready()
+            storage.save(ready.hard_state, ready.entries, ready.snapshot)
+            node.advance(ready)
+        assert node.role == Role.LEADER
+    """
 
     __slots__ = ("_last_hard_state", "_outstanding", "_raft", "_saving", "_soft_state")
 
     def __init__(self, config: Config, storage: Storage) -> None:
-        """Starts as a follower with the data in `storage`. Raises StorageError if this data is inconsistent."""
+        """The node starts as a follower with the data in `storage`. Inconsistent data raises `StorageError`."""
         self._raft = Raft(config, storage)
         self._last_hard_state = self._raft.saved
         self._soft_state = SoftState(NONE, Role.FOLLOWER)
@@ -85,26 +109,32 @@ class RawNode:
 
     @property
     def id(self) -> int:
+        """This member's ID."""
         return self._raft.id
 
     @property
     def term(self) -> int:
+        """The current term."""
         return self._raft.term
 
     @property
     def lead(self) -> int:
+        """The leader's ID, or `NONE` if no leader is known."""
         return self._raft.lead
 
     @property
     def role(self) -> Role:
+        """This member's current role."""
         return self._raft.role
 
     @property
     def commit(self) -> int:
+        """The highest index known to be committed."""
         return self._raft.log.commit
 
     @property
     def last_index(self) -> int:
+        """The index of the last log entry, saved or not."""
         return self._raft.log.last_index
 
     @property
@@ -131,18 +161,21 @@ class RawNode:
 
     @property
     def commit_told(self) -> int:
-        """The name of `received_commit` in version 0.1."""
+        """An alias of `received_commit`, kept for compatibility."""
         return self.received_commit
 
     @property
     def applied(self) -> int:
+        """The last index that the application has applied."""
         return self._raft.log.applied
 
     @property
     def conf_state(self) -> ConfState:
+        """The current voters and learners."""
         return self._raft.tracker.conf_state
 
     def status(self) -> Status:
+        """Return this member's state, for monitoring."""
         raft, log = self._raft, self._raft.log
         progress = {}
         if raft.role == LEADER:
@@ -168,7 +201,7 @@ class RawNode:
     # Events.
 
     def tick(self) -> None:
-        """Reports that one tick of time has passed."""
+        """Advance the logical clock by one tick. Call this at a regular interval to drive elections and heartbeats."""
         raft = self._raft
         if raft.is_saving:
             raft.persisted_messages = held_messages.merge(raft.persisted_messages)
@@ -180,39 +213,50 @@ class RawNode:
             candidate.tick(raft)
 
     def campaign(self) -> None:
-        """Starts an election now, if this member is allowed to."""
+        """Start an election now, if this member is eligible."""
         candidate.campaign(self._raft)
 
     def abstain(self, abstains: bool) -> None:
-        """While a member abstains, it starts no election, not even for a leadership transfer. It still votes."""
+        """Set whether this member refrains from starting elections, even for a leadership transfer. It still votes."""
         self._raft.abstains = abstains
 
     def postpone_election(self) -> None:
-        """Restarts the election timeout of a follower, and a leader's check for a quorum. For a caller that knows why
-        the other members are silent."""
+        """Restart a follower's election timeout, or a leader's quorum check.
+
+        Use this when the application knows why the other members are silent.
+        """
         if self._raft.lead != NONE:
             self._raft.election_elapsed = 0
 
     def step(self, message: Message) -> None:
-        """Handles a message from another member. A PROP without a sender is this member's own proposal.
+        """Process a message from another member. A `PROP` without a sender is this member's own proposal.
 
-        Raises InvalidMessage for a message that a correct member never sends, and ProposalDropped for a PROP that can't
-        be added to the log. The member can continue after both."""
+        Raises:
+            InvalidMessage: A correct member would never send this message. The node remains usable.
+            ProposalDropped: A `PROP` cannot be appended to the log. The node remains usable.
+        """
         step(self._raft, message)
 
     def propose(self, data: bytes) -> None:
-        """Proposes `data` for the log. It is committed when a Ready contains it. A follower forwards the proposal to
-        the leader, and it can get lost on the way.
+        """Propose `data` as a log entry. It is committed once it appears in `Ready.committed_entries`.
 
-        Raises ProposalDropped if there is no leader, if the leadership is being transferred, if too many entries are
-        uncommitted, or if this member was removed."""
+        A follower forwards the proposal to the leader, and it can be lost on the way.
+
+        Raises:
+            ProposalDropped: There is no leader, a leadership transfer is in progress, too many entries are uncommitted,
+                or this member was removed.
+        """
         self._propose(Entry(0, 0, EntryType.NORMAL, data))
 
     def propose_conf_change(self, change: ConfChange) -> None:
-        """Proposes a membership change. The entry's data is `confchange.encode(change)`.
+        """Propose a membership change. The entry's data is `confchange.encode(change)`.
 
-        Raises ProposalDropped, or its subclass ConfChangeRefused if the change is invalid or another one is pending. If
-        a follower forwards the proposal, the leader refuses it without an answer, so the caller must repeat it."""
+        If the leader rejects a change that a follower forwarded, it does so silently, and the application must retry.
+
+        Raises:
+            ConfChangeRefused: The change is invalid, or another change is pending.
+            ProposalDropped: For the same reasons as in `propose`.
+        """
         confchange.check(self.conf_state, change)
         self._propose(Entry(0, 0, EntryType.CONF_CHANGE, confchange.encode(change)))
 
@@ -226,8 +270,11 @@ class RawNode:
             step(raft, Message(PROP, raft.id, entries=(entry,)))
 
     def apply_conf_change(self, change: ConfChange | None) -> ConfState:
-        """The caller calls this when it applies a CONF_CHANGE entry, with None if its state machine refuses the change.
-        All members must decide the same. Returns the new members."""
+        """Apply a committed membership change, and return the new membership.
+
+        Call this for every `CONF_CHANGE` entry. Pass None if the state machine rejects the change. All members must
+        make the same decision.
+        """
         raft = self._raft
         if change is not None:
             raft.configure(confchange.apply(raft.tracker.conf_state, change))
@@ -238,7 +285,7 @@ class RawNode:
         return raft.tracker.conf_state
 
     def read_index(self, context: bytes) -> None:
-        """Starts a linearizable read. A later Ready has a ReadState with this context."""
+        """Start a linearizable read. A later `Ready` contains a `ReadState` with this context."""
         raft = self._raft
         if raft.role == LEADER:
             leader.ask_read(raft, ReadRequest(raft.id, context))
@@ -248,8 +295,10 @@ class RawNode:
             raft.read_states.append(ReadState(0, context))
 
     def transfer_leader(self, to: int) -> None:
-        """Transfers the leadership to the voter `to`. The transfer is cancelled after an election timeout. A follower
-        may request the leadership for itself. All other calls do nothing."""
+        """Transfer the leadership to the voter `to`. The transfer is cancelled after an election timeout.
+
+        A follower may request the leadership for itself. Any other call on a follower does nothing.
+        """
         raft = self._raft
         if raft.role == LEADER:
             leader.transfer(raft, to)
@@ -257,19 +306,19 @@ class RawNode:
             raft.send(Message(MessageType.TRANSFER_LEADER, raft.lead, raft.id))
 
     def report_unreachable(self, member: int) -> None:
-        """Reports that messages to `member` get lost."""
+        """Report that messages to `member` are being lost."""
         if self._raft.role == LEADER:
             leader.report_unreachable(self._raft, member)
 
     def report_snapshot(self, member: int, ok: bool) -> None:
-        """Reports whether a snapshot arrived at `member`. The caller must call this once for each SNAP message."""
+        """Report whether a snapshot reached `member`. Call this once for each `SNAP` message."""
         if self._raft.role == LEADER:
             leader.report_snapshot(self._raft, member, ok=ok)
 
     # Work for the caller.
 
     def has_ready(self, *, announce: bool = True) -> bool:
-        """Whether there is work for the caller."""
+        """Return whether `ready` would return any work, given the same `announce`."""
         raft = self._raft
         return bool(
             raft.messages
@@ -307,11 +356,16 @@ class RawNode:
         return raft.role == LEADER and leader.has_messages_due(raft, True)
 
     def ready(self, *, announce: bool = True) -> Ready:
-        """Returns the work for the caller. Raises ReadyOutstanding if `advance()` was not called for the last Ready.
+        """Return the next batch of work. Call `advance` when it is done.
 
-        Without `announce`, a new commit index alone is neither saved nor sent: it goes along with the next entries,
-        which saves messages. And a read asks only the quickest majority. If no entries follow soon, the caller must
-        call this again with `announce`."""
+        Args:
+            announce: If false, a new commit index is saved and sent only with the next entries, which saves messages,
+                and a read contacts only the fastest majority. If no entries follow soon, call again with
+                `announce=True`.
+
+        Raises:
+            ReadyOutstanding: `advance` was not called for the previous `Ready`.
+        """
         if self._outstanding is not None:
             raise ReadyOutstanding("advance() was not called for the last Ready")
         raft = self._raft
@@ -376,11 +430,18 @@ class RawNode:
         return self._soft_state
 
     def advance(self, ready: Ready, applied: int | None = None) -> None:
-        """Reports that all work in `ready` is done. Only now does this member count its own vote and entries. With
-        asynchronous saves, this excludes the save, which `saved` reports.
+        """Report that the work in `ready` is done.
 
-        A caller that has applied only some of the committed entries passes the last index that it has applied. The
-        next Ready has the others again."""
+        Only then does this member count its own vote and entries. With asynchronous saves, report the save separately
+        with `saved`.
+
+        Args:
+            applied: The last applied index, if only some of the committed entries were applied. The next `Ready`
+                contains the rest again.
+
+        Raises:
+            ReadyOutstanding: `ready` is not the most recent `Ready`.
+        """
         if ready is not self._outstanding:
             raise ReadyOutstanding("advance() must get the Ready that ready() returned last")
         self._outstanding = None

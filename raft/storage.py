@@ -16,6 +16,8 @@ from raft.messages import ConfState, Entry, HardState, Snapshot
 
 
 class Storage(Protocol):
+    """The interface through which Raft reads a member's saved log and state. The application does the writing."""
+
     @property
     def first_index(self) -> int:
         """The index of the first entry. For an empty log, the index of the next entry."""
@@ -25,16 +27,26 @@ class Storage(Protocol):
         """The index of the last entry. For an empty log, `first_index - 1`."""
 
     def initial_state(self) -> tuple[HardState, ConfState]:
-        """The saved hard state, and the members at the caller's applied index."""
+        """Return the saved hard state, and the membership as of `Config.applied`."""
 
     def term(self, index: int) -> int:
-        """The term at `index`, which may be `first_index - 1` or later. Raises Compacted or Unavailable."""
+        """Return the term of the entry at `index`.
+
+        Raises:
+            Compacted: The index is below `first_index - 1`.
+            Unavailable: The index is above `last_index`.
+        """
 
     def entries(self, lo: int, hi: int, max_bytes: int) -> Sequence[Entry]:
-        """Entries `lo..hi-1`, at least one, and not more than `max_bytes`. Raises Compacted or Unavailable."""
+        """Return the entries `lo..hi-1`, limited to `max_bytes` but always at least one.
+
+        Raises:
+            Compacted: The range starts before `first_index`.
+            Unavailable: The range extends past `last_index`.
+        """
 
     def snapshot(self) -> Snapshot | None:
-        """The newest snapshot that can be sent to a member, or None."""
+        """Return the newest snapshot that can be sent to a member, or None."""
 
 
 def limit_bytes(entries: Sequence[Entry], max_bytes: int) -> Sequence[Entry]:
@@ -48,31 +60,35 @@ def limit_bytes(entries: Sequence[Entry], max_bytes: int) -> Sequence[Entry]:
 
 
 class MemoryStorage:
-    """A Storage that keeps everything in memory.
+    """An in-memory `Storage` for tests and examples. `conf_state` is the initial membership.
 
-    Invariant: `_entries[i].index == first_index + i`. Its data counts as being on disk: after a simulated crash, a test
-    creates the next RawNode from the same MemoryStorage.
+    Its data counts as durable: to simulate a crash, create a new `RawNode` from the same storage.
     """
 
     def __init__(self, conf_state: ConfState = ConfState()) -> None:  # noqa: B008  # immutable
         self._hard_state = HardState()
         self._snapshot = Snapshot(0, 0, conf_state)
         self._entries: list[Entry] = []
+        """Invariant: `_entries[i].index == first_index + i`."""
         self._offsets = [0]  # the sum of all data before each entry, and after the last one
         self._before = (0, 0)  # index and term of the entry before the first one
 
     @property
     def first_index(self) -> int:
+        """The index of the first entry. For an empty log, the index of the next entry."""
         return self._before[0] + 1
 
     @property
     def last_index(self) -> int:
+        """The index of the last entry. For an empty log, `first_index - 1`."""
         return self._before[0] + len(self._entries)
 
     def initial_state(self) -> tuple[HardState, ConfState]:
+        """Return the saved hard state, and the membership as of the newest snapshot."""
         return self._hard_state, self._snapshot.conf_state
 
     def term(self, index: int) -> int:
+        """Return the term of the entry at `index`. See `Storage.term`."""
         before, before_term = self._before
         if index == before:
             return before_term
@@ -80,12 +96,14 @@ class MemoryStorage:
         return self._entries[index - before - 1].term
 
     def entries(self, lo: int, hi: int, max_bytes: int) -> Sequence[Entry]:
+        """Return the entries `lo..hi-1`, limited to `max_bytes`. See `Storage.entries`."""
         self._check(lo)
         self._check(hi - 1)
         first = self.first_index
         return limit_bytes(self._entries[lo - first : hi - first], max_bytes)
 
     def snapshot(self) -> Snapshot | None:
+        """Return the newest snapshot, or None."""
         return self._snapshot if self._snapshot.index else None
 
     def _check(self, index: int) -> None:
@@ -97,8 +115,13 @@ class MemoryStorage:
     # Methods for the caller of raft.
 
     def save(self, hard_state: HardState | None, entries: Sequence[Entry], snapshot: Snapshot | None) -> None:
-        """Saves the data of a Ready. A snapshot replaces the log, and entries replace those at the same index and
-        after."""
+        """Save the hard state, entries and snapshot of a `Ready`.
+
+        A snapshot replaces the log. Entries replace those at the same and later indexes.
+
+        Raises:
+            StorageError: The entries are not contiguous with the log.
+        """
         if snapshot is not None:
             self._snapshot = snapshot
             self._before = (snapshot.index, snapshot.term)
@@ -117,17 +140,17 @@ class MemoryStorage:
             self._hard_state = hard_state
 
     def create_snapshot(self, index: int, conf_state: ConfState) -> Snapshot:
-        """Records that the caller has saved its state at `index`. The log does not change."""
+        """Record that the application has saved its state at `index`. The log does not change."""
         self._snapshot = Snapshot(index, self.term(index), conf_state)
         return self._snapshot
 
     def first_within(self, last: int, max_bytes: int) -> int:
-        """The lowest index from which the entries up to `last` fit into `max_bytes`. It reads no entry."""
+        """Return the lowest index from which the entries up to `last` fit into `max_bytes`, without reading them."""
         end = last - self._before[0]
         return self.first_index + bisect_left(self._offsets, self._offsets[end] - max_bytes, 0, end)
 
     def compact(self, index: int) -> None:
-        """Deletes the entries up to `index`. Raises StorageError if the snapshot does not contain them."""
+        """Delete the entries up to and including `index`. Raises `StorageError` if no snapshot covers them."""
         if index > self._snapshot.index:
             raise StorageError(f"no snapshot covers {index}")
         term = self.term(index)

@@ -25,13 +25,20 @@ class AsyncRequests(Protocol[State_co]):
 
 
 class BlockingMember(Generic[State]):
-    """`member.blocking`. Any thread may use it, except that of the member's event loop. The errors are the member's."""
+    """A thread-safe, blocking interface to a member, available as `member.blocking`.
+
+    Its methods raise the same errors as those of `LocalMember`. Calling them from the member's own event loop or from a
+    forked process raises `RuntimeError`.
+    """
 
     def __init__(
         self, member: AsyncRequests[State], running: asyncio.Task[Exception | None], timeout_seconds: float
     ) -> None:
-        """`running` ends with the member, and returns its error. Requests time out by themselves. `timeout_seconds`
-        ends the wait for an event loop that hangs."""
+        """
+        Args:
+            running: The task that finishes when the member stops, and returns the member's error.
+            timeout_seconds: The maximum wait for a hung event loop. Requests have their own timeouts.
+        """
         self._member = member
         self._running = running
         self._timeout_seconds = timeout_seconds
@@ -40,12 +47,15 @@ class BlockingMember(Generic[State]):
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def propose(self, command: Any) -> Any:
-        """Like `LocalMember.propose`."""
+        """Replicate a command, and block until its result is available. See `LocalMember.propose`."""
         return self._call(partial(self._member.propose, command))
 
     def read(self, function: Callable[[State], Result]) -> Result:
-        """A linearizable read: returns `function(state_machine)`. The function runs in the member's event loop, between
-        two commands. So it must be quick, and return a copy of whatever later commands change."""
+        """Perform a linearizable read, and return `function(state_machine)`.
+
+        The function runs in the member's event loop, between two commands. It must be fast, and must copy any data that
+        later commands could change.
+        """
         if not callable(function):
             raise TypeError(f"function is {function!r}: expected a function that gets the state machine")
         return self._call(partial(self._read, function))

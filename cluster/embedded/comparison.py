@@ -45,7 +45,7 @@ REST_FACTOR: Final = 100
 
 
 class StateDiffers(Exception):
-    """This member's `digest` differs from the majority's, or from that of the snapshot it has loaded, so it stops."""
+    """The member has stopped because its `digest` differs from the majority's, or from the loaded snapshot's."""
 
 
 def majority_digest(digests: Mapping[int, str], voters: Collection[int]) -> str | None:

@@ -23,7 +23,10 @@ LAST_DUMP_SECONDS: Final = 1.0
 
 
 class ApplyFailed(Exception):
-    """`apply` has raised the exception in `__cause__`. The state may have half of a command, so the member stops."""
+    """The state machine's `apply` raised the exception in `__cause__`.
+
+    The member stops, because a command may have been partially applied.
+    """
 
 
 class Replicable(Protocol):

@@ -43,9 +43,11 @@ PRESENCE_SECONDS: Final = 2.0
 
 
 class LocalMember(Generic[Machine]):
-    """`open_member` creates it. Use it only in that event loop. Other threads have `blocking`.
+    """A running member of an embedded cluster, created by `open_member`.
 
-    Requests raise `ClusterError`. Once an error such as `ApplyFailed` has stopped the member, they raise that error."""
+    Use it only in the event loop that opened it. Failed requests raise a `ClusterError`. Once an error such as
+    `ApplyFailed` has stopped the member, requests raise that error.
+    """
 
     def __init__(
         self, machine: Machine, replica: Replica, port: PeerPort, checked: CheckedMachine | None = None
@@ -73,31 +75,38 @@ class LocalMember(Generic[Machine]):
         self._running = asyncio.create_task(self._run())
         # A first request waits once until the member may serve, and once for its result.
         self.blocking: BlockingMember[Machine] = BlockingMember(self, self._running, 3 * self._node.request_timeout)
+        """The interface for other threads."""
 
     @property
     def is_leader(self) -> bool:
-        """Only a hint: another member may have been elected meanwhile."""
+        """Whether this member believes it is the leader. Another member may already have been elected."""
         return self._node.is_leader and not self._node.stopping
 
     @property
     def leader(self) -> str | None:
-        """The leader's name, or None while this member knows no leader. Only a hint, like `is_leader`."""
+        """The leader's name, or None if no leader is known. Like `is_leader`, it may be stale."""
         leader = None if self._node.stopping else self._node.membership.get(self._node.lead)
         return leader.name if leader else None
 
     @property
     def peers(self) -> dict[str, tuple[str, ...]]:
-        """The URLs of all members by name, as far as this one has applied the log."""
+        """The peer URLs of all members by name, as of the last applied entry."""
         return {member.name: member.peer_urls for member in self._node.membership.members}
 
     @property
     def version(self) -> Version:
-        """The cluster's version, as far as this member has applied the log. In `apply`, use `position.version`."""
+        """The cluster version as of the last applied entry. Inside `apply`, use `position.version`."""
         return Version.parse(self._node.cluster_version)
 
     async def propose(self, command: Any) -> Any:
-        """Replicates a msgpack value, and returns its result from `apply`. A result that is an exception is raised.
-        After `RequestTimeout`, `Stopped` or a cancellation, the command may still be applied."""
+        """Replicate a command, and return the result that `apply` produced for it.
+
+        If that result is an exception, it is raised. After `RequestTimeout`, `Stopped` or a cancellation, the command
+        may still be applied.
+
+        Raises:
+            TypeError: The command cannot be serialized with msgpack.
+        """
         self._require_own_loop()
         try:
             # An unreadable entry would stop all members.
@@ -109,14 +118,18 @@ class LocalMember(Generic[Machine]):
         return await self._request(partial(self._node.propose, command))
 
     async def read(self) -> Machine:
-        """A linearizable read: returns the state machine when it has all commands that were committed before."""
+        """Perform a linearizable read: return the state machine once it has applied all earlier commits.
+
+        Raises:
+            RequestTimeout: The read could not be confirmed in time, for example without a quorum.
+        """
         self._require_own_loop()
         await self._wait_until_serving()
         await self._request(self._node.read_index)
         return self._machine
 
     async def ready(self) -> None:
-        """Waits without a timeout until this member has a quorum, has caught up, and has compared its digest."""
+        """Wait, with no timeout, until this member has reached a quorum, caught up and compared its digest."""
         while True:
             with suppress(RequestTimeout):
                 await self.read()
@@ -124,13 +137,18 @@ class LocalMember(Generic[Machine]):
 
     @asynccontextmanager
     async def leadership(self) -> AsyncIterator[int]:
-        """Waits without a timeout until this member leads, and has applied all commands of earlier leaders. Yields the
-        term, a fencing token: each later leader has a higher one.
+        """Run an `async with` block only while this member is the leader.
 
-        When the member no longer leads, or stops, the block is cancelled, and raises `LeadershipLost`. A member that
-        is cut off learns that late, so two blocks can overlap. Only the term tells them apart.
+        Entering waits, with no timeout, until this member is the leader and has applied all commands of earlier
+        leaders. If the block raises an exception, the member resigns, and backs off before entering another block.
 
-        If the block raises an exception, the member resigns, and begins no block during a backoff."""
+        Yields:
+            The Raft term, which is higher for each later leader. Use it as a fencing token: a partitioned leader
+            notices its loss late, so blocks on two members can overlap.
+
+        Raises:
+            LeadershipLost: The block was cancelled because the member lost the leadership or stopped.
+        """
         self._require_own_loop()
         with self._succession.waiting():
             term = await self._wait_for_leadership()
@@ -164,8 +182,11 @@ class LocalMember(Generic[Machine]):
             self._notify()
 
     async def resign(self) -> None:
-        """Cancels this member's blocks of `leadership`, and returns when another member leads. If none can take over,
-        this one stays the leader, and its next block begins after a backoff. On a follower, it does nothing."""
+        """Cancel this member's `leadership` blocks, and wait until another member is the leader.
+
+        If no member can take over, this member remains the leader, and its next block starts after a backoff. On a
+        follower, this method does nothing.
+        """
         self._require_own_loop()
         if self._leading_term:
             handover = self._succession.resign(has_failed=False)
@@ -173,13 +194,22 @@ class LocalMember(Generic[Machine]):
             await asyncio.wait([handover])
 
     async def snapshot(self) -> None:
-        """Writes this member's state to its disk, and deletes the older snapshots and the log. It needs no quorum.
-        Raises CheckpointFailed."""
+        """Write this member's state to disk, and delete the older snapshots and log. No quorum is required.
+
+        Raises:
+            CheckpointFailed: The snapshot could not be written.
+        """
         self._require_own_loop()
         await self._request(self._replica.disk.ask)
 
     async def add_member(self, name: str, url: str | Sequence[str]) -> None:
-        """Afterwards, open the new member with `join=True`. It votes once it has caught up. Raises MembershipError."""
+        """Add a member to the cluster. It becomes a voter once it has caught up.
+
+        Afterwards, start the new member by calling `open_member` with `join=True`.
+
+        Raises:
+            MembershipError: The name or a URL is already in use.
+        """
         urls = valid_urls(name, url, has_tls=self._port.tls is not None)
         await self.read()
         if name in self.peers:
@@ -188,8 +218,12 @@ class LocalMember(Generic[Machine]):
         await self._change(ConfChangeType.ADD_LEARNER, member)
 
     async def remove_member(self, name: str, *, force: bool = False) -> None:
-        """That member stops. Raises MembershipError. Without `force`, it raises Unhealthy if too few of the remaining
-        members respond for a quorum."""
+        """Remove a member from the cluster. The removed member stops.
+
+        Raises:
+            MembershipError: The member does not exist, or is the last voter.
+            Unhealthy: Too few of the remaining members respond to form a quorum. `force=True` skips this check.
+        """
         await self.read()
         async with self._removing:
             member = next((one for one in self._node.membership.members if one.name == name), None)
@@ -218,7 +252,7 @@ class LocalMember(Generic[Machine]):
             )
 
     async def wait(self) -> None:
-        """Returns when the member was removed or closed. Raises the error that has stopped it."""
+        """Wait until the member is removed or closed. If an error stopped the member, raise that error."""
         self._require_own_loop()
         await asyncio.wait([self._running])
         self._has_reported_end = True
@@ -226,8 +260,11 @@ class LocalMember(Generic[Machine]):
             raise failure.with_traceback(self._failed_at)
 
     async def close(self) -> None:
-        """Hands the leadership over, and stops. Raises the member's error if no other call has. A cancellation waits,
-        because the data directory must stay locked as long as its files are written."""
+        """Shut the member down gracefully, transferring the leadership first.
+
+        Raises the error that stopped the member, unless another call has raised it. Cancellation is deferred, because
+        the data directory must stay locked while its files are being written.
+        """
         self._require_own_loop()
         self._replica.ended.set()
         try:

@@ -42,12 +42,31 @@ async def open_member(
     token: str = "cluster",
     config: ReplicaConfig = ReplicaConfig(),  # noqa: B008 - immutable
 ) -> AsyncIterator[LocalMember[Machine]]:
-    """Runs one member until the end of the block, which begins without waiting for the others.
+    """Run one member of a replicated state machine for the duration of an `async with` block.
 
-    `peers` has the URL of each member by name. This one listens on `listen`, by default on its own URL. With data in
-    `data_dir`, it restarts. Otherwise it founds a cluster, or with `join` joins one that has added it. All founders
-    need the same `peers` and `token`, and all get the initial state of one of them. With `tls`, the members verify each
-    other's certificates.
+    If `data_dir` contains data, the member restarts from it. Otherwise, it bootstraps or joins a cluster. All initial
+    members need the same `peers` and `token`, and adopt the initial state of one of them. The block starts without
+    waiting for the other members.
+
+    Args:
+        state_machine: An object with `apply`, `dump` and `load` methods. See `StateMachine`.
+        name: This member's name in `peers`.
+        peers: The peer URLs of all members, by name.
+        listen: The URLs to listen on. By default, this member's peer URLs.
+        join: Join a running cluster that has added this member with `add_member`.
+        tls: Certificates for mutual TLS between members. `trusted_ca_file` is required.
+        token: A string that distinguishes this cluster from others with the same URLs.
+
+    Raises:
+        DataDirInUse: Another process has locked `data_dir`.
+        CannotJoin, NoPeerAnswers: The member could not join the cluster.
+        ValueError: An argument is invalid, or `data_dir` belongs to another member.
+
+    Example:
+        peers = {"a": "http://127.0.0.1:7001"}
+        async with open_member(state_machine, name="a", peers=peers, data_dir="a") as member:
+            await member.ready()
+            print(await member.propose(1))
     """
     machine = CheckedMachine(state_machine)
     initial = InitialCluster(name, _valid_peers(name, peers, has_tls=tls is not None), token)

@@ -25,11 +25,16 @@ async def force_new_cluster(
     url: str | Sequence[str] | None = None,
     config: ReplicaConfig = ReplicaConfig(),  # noqa: B008 - immutable
 ) -> None:
-    """Makes the stopped member in `data_dir` the only one of its cluster. Afterwards, open it as usual. `url`
-    replaces its URL, for data that has moved to another host.
+    """Recover from a permanent loss of quorum by making a stopped member the only member of its cluster.
 
-    Commands that never reached this member are lost. The other members must never run again with their data. It is no
-    argument of `open_member`, because a forgotten one would remove the new members at each restart.
+    Afterwards, open the member as usual. Commands that never reached it are lost, and the other members must never run
+    with their old data again. Call this once, not at every startup, where it would remove any new members.
+
+    Args:
+        url: A new peer URL, if the data has moved to another host.
+
+    Raises:
+        ValueError: `data_dir` contains no member data.
     """
     machine, path = CheckedMachine(state_machine), os.fspath(data_dir)
     config = with_checked_versions(config)

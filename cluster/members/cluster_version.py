@@ -24,14 +24,16 @@ from cluster.members.term_starts import TermStarts
 
 
 class Version(NamedTuple):
-    """The first two numbers of a release. New commands need a new minor version, so the third number doesn't matter."""
+    """A major and minor version. The patch number is omitted, because new commands require a new minor version."""
 
     major: int
+    """The first number."""
     minor: int
+    """The second number."""
 
     @classmethod
     def parse(cls, text: str) -> Version:
-        """Raises ValueError."""
+        """Parse a string such as `1.2` or `1.2.3`. Raises `ValueError` if it is malformed."""
         major, minor, *_ = text.split(".")
         return cls(int(major), int(minor))
 
@@ -58,7 +60,7 @@ def history_in(text: str) -> int:
 
 
 class ProgramTooOld(Exception):
-    """This program can't apply the cluster's log, so this member must stop."""
+    """This program is too old to apply the cluster's log, so the member must stop."""
 
 
 def known_from_the_start(command: Any) -> Version:

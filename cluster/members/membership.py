@@ -31,27 +31,27 @@ class Member(NamedTuple):
 
 
 class MembershipError(Exception):
-    """The membership change is not possible."""
+    """The base class of errors for an invalid membership change."""
 
 
 class MemberNotFound(MembershipError):
-    pass
+    """The cluster has no member with this name or ID."""
 
 
 class MemberRemoved(MembershipError):
-    pass
+    """The ID belongs to a removed member, and cannot be used again."""
 
 
 class PeerUrlExists(MembershipError):
-    pass
+    """Another member already uses one of the peer URLs."""
 
 
 class MemberExists(MembershipError):
-    pass
+    """A member with this name or ID already exists."""
 
 
 class TooManyLearners(MembershipError):
-    pass
+    """The cluster already has the maximum number of learners."""
 
 
 def _first_eight_bytes(text: bytes) -> int:

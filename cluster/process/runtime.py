@@ -38,23 +38,32 @@ async def in_thread(work: Callable[[], object]) -> None:
 
 
 class Runtime(NamedTuple):
-    """`monotonic` is the event loop's clock, in seconds. The others write snapshots: `run_in_child` and `with_pauses`
-    are those of `cluster.process.forked`, and the last two are for a state machine with `freeze`. Without
-    `run_in_child`, any other one is dumped in the event loop."""
+    """The clocks, randomness and concurrency primitives that a `Replica` uses. A simulator can replace them."""
 
     monotonic: Callable[[], float]
+    """The event loop's clock, in seconds."""
     monotonic_ns: Callable[[], int]
+    """A monotonic clock, in nanoseconds."""
     wall_ns: Callable[[], int]
+    """The Unix time, in nanoseconds."""
     random: random.Random
+    """A random number generator, seeded differently on each member."""
     call_later: Callable[[float, Callable[[], None]], Timer]
+    """Schedules a callback after a delay in seconds."""
     create_task: Callable[[Coroutine[Any, Any, None]], Task]
+    """Runs a coroutine in the background."""
     run_in_child: Callable[[Callable[[], None]], Coroutine[Any, Any, None]] | None
+    """Writes a snapshot in a forked process. If None, a state machine without `freeze` is dumped in the event loop."""
     with_pauses: Callable[[Iterable[bytes]], Iterable[bytes]]
+    """Throttles the chunks of a snapshot. See `cluster.process.forked`."""
     in_thread: Callable[[Callable[[], object]], Awaitable[None]] = in_thread
+    """Runs blocking work in a thread, for the snapshots of a state machine with `freeze`."""
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
+    """Waits for a number of seconds."""
 
 
 def real_runtime(loop: asyncio.AbstractEventLoop) -> Runtime:
+    """Create a `Runtime` backed by the operating system and the given event loop."""
     return Runtime(
         loop.time,
         time.monotonic_ns,

@@ -24,12 +24,14 @@ from raft.messages import ConfState, Snapshot
 
 
 class InitialCluster(NamedTuple):
-    """The values of `--initial-cluster` and `--initial-cluster-token`: the peer URLs of all members by name. `name` is
-    this member's name."""
+    """The configuration from which a cluster is bootstrapped."""
 
     name: str
+    """This member's name."""
     peer_urls: Mapping[str, tuple[str, ...]]
+    """The peer URLs of all members by name, as in `--initial-cluster`."""
     token: str
+    """Distinguishes clusters with the same URLs, as in `--initial-cluster-token`."""
 
 
 class CannotJoin(Exception):
@@ -39,8 +41,11 @@ class CannotJoin(Exception):
 def create_first_member(
     disk: Disk, directory: DataDir, initial: InitialCluster, empty_state: Iterable[bytes], *, restored: bool = False
 ) -> None:
-    """Creates a member of a new cluster. `empty_state` is the dump of an empty state machine, or with `restored` that
-    of a backup."""
+    """Create the files of one initial member of a new cluster.
+
+    Args:
+        empty_state: The dump of an empty state machine or, with `restored=True`, of a backup.
+    """
     membership = Membership.bootstrap(initial.peer_urls, initial.token)
     own = next(member for member in membership.members if member.name == initial.name)
     first = Snapshot(1, 1, ConfState(membership.voters))

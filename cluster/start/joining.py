@@ -24,7 +24,7 @@ log = get_logger(__name__)
 
 
 class NoPeerAnswers(Exception):
-    """No peer returned its members."""
+    """The member could not join, because no peer returned the cluster's member list."""
 
 
 async def fetch_membership(peer_urls: Sequence[str], own_urls: Sequence[str], dialler: Dialler) -> Membership:

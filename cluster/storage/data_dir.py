@@ -38,18 +38,27 @@ class DataDirInUse(Exception):
 
 
 class DataDir:
-    """A locked data directory with all its subdirectories. `close` or the end of the process releases the lock."""
+    """A locked data directory. Create it with `DataDir.open`. The lock lasts until `close` or process exit."""
 
     def __init__(self, path: str, wal_dir: str, snap_dir: str, locks: list[int]) -> None:
         self.path = path
+        """The path of the data directory."""
         self.wal_dir = wal_dir
+        """The directory of the write-ahead log."""
         self.snap_dir = snap_dir
+        """The directory of the snapshots."""
         self.lock_path = os.path.join(path, _LOCK)
+        """The path of the lock file."""
         self._locks = locks
 
     @classmethod
     def open(cls, path: str, wal_dir: str | None = None) -> DataDir:
-        """Creates missing directories, and locks the data directory. Raises DataDirInUse, OSError."""
+        """Lock a data directory, creating any missing directories.
+
+        Raises:
+            DataDirInUse: Another process holds the lock.
+            OSError: A directory cannot be created or opened.
+        """
         path = os.path.abspath(path)
         member = os.path.join(path, "member")
         snap = os.path.join(member, "snap")
@@ -69,8 +78,11 @@ class DataDir:
         return cls(path, wal, snap, locks)
 
     def set_aside(self) -> list[str]:
-        """Moves the member's files away, so that a new member can use this data directory. Returns their new
-        directories. Files of a separate `--wal-dir` stay inside it."""
+        """Move the member's files aside, so that a new member can use this data directory.
+
+        Returns:
+            The directories that now contain the files. The files of a separate `--wal-dir` stay inside it.
+        """
         member = os.path.join(self.path, "member")
         places = [_free_name(f"{member}.aside")]
         os.rename(member, places[0])
@@ -83,10 +95,11 @@ class DataDir:
         return places
 
     def descriptors(self) -> list[int]:
-        """Those that hold the lock. A fork's copies of them hold it, too."""
+        """Return the file descriptors that hold the lock. Their copies in a forked process hold it too."""
         return list(self._locks)
 
     def close(self) -> None:
+        """Release the lock."""
         _unlock(self._locks)
         self._locks = []
 

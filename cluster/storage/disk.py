@@ -88,15 +88,18 @@ class Disk(Protocol):
 
 
 class RealDisk:
-    """The `Disk` of the operating system."""
+    """File access through the operating system. Handles are file descriptors, and failures raise `OSError`."""
 
     def open(self, path: str) -> int:
+        """Open an existing file for reading and writing, and return its handle."""
         return os.open(path, os.O_RDWR | os.O_CLOEXEC)
 
     def create(self, path: str) -> int:
+        """Create a file that only its owner can access, or truncate an existing file. Returns its handle."""
         return os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, _OWNER_ONLY)
 
     def reuse(self, path: str) -> int:
+        """Open an existing file to overwrite it. Raises `OSError` if it is a symbolic link or is shared."""
         handle = os.open(path, os.O_RDWR | os.O_NOFOLLOW | os.O_CLOEXEC)
         try:
             _refuse_shared(handle, path)
@@ -106,9 +109,11 @@ class RealDisk:
         return handle
 
     def close(self, handle: int) -> None:
+        """Close a file."""
         os.close(handle)
 
     def pread(self, handle: int, size: int, offset: int) -> bytes:
+        """Read `size` bytes at `offset`. Returns fewer only at the end of the file."""
         pieces = []
         while size:
             piece = os.pread(handle, size, offset)
@@ -120,32 +125,41 @@ class RealDisk:
         return pieces[0] if len(pieces) == 1 else b"".join(pieces)
 
     def pwrite(self, handle: int, data: bytes, offset: int) -> None:
+        """Write all of `data` at `offset`."""
         written = os.pwrite(handle, data, offset)
         while written < len(data):
             written += os.pwrite(handle, memoryview(data)[written:], offset + written)
 
     def truncate(self, handle: int, size: int) -> None:
+        """Set the size of a file in bytes."""
         os.ftruncate(handle, size)
 
     def fdatasync(self, handle: int) -> None:
+        """Flush a file's data to durable storage."""
         system.sync_data(handle)
 
     def size(self, handle: int) -> int:
+        """Return the size of a file in bytes."""
         return os.fstat(handle).st_size
 
     def rename(self, old: str, new: str) -> None:
+        """Rename a file or directory atomically."""
         os.rename(old, new)
 
     def unlink(self, path: str) -> None:
+        """Delete a file."""
         os.unlink(path)
 
     def listdir(self, path: str) -> list[str]:
+        """List the names in a directory, sorted."""
         return sorted(os.listdir(path))
 
     def exists(self, path: str) -> bool:
+        """Return whether a path exists."""
         return os.path.exists(path)
 
     def status(self, file: str | int) -> FileStatus | None:
+        """Return the device, inode and size for a path or handle, or None if the file does not exist."""
         try:
             found = os.stat(file)
         except (FileNotFoundError, NotADirectoryError):
@@ -153,6 +167,7 @@ class RealDisk:
         return FileStatus(found.st_dev, found.st_ino, found.st_size)
 
     def free_bytes(self, path: str) -> int:
+        """Return the space available to this process on the volume that contains `path`."""
         volume = os.statvfs(path)
         if not volume.f_blocks:  # ramfs, and some FUSE file systems
             return UNLIMITED_BYTES
@@ -160,9 +175,11 @@ class RealDisk:
         return max(volume.f_bavail * volume.f_frsize, for_root)
 
     def mkdir(self, path: str) -> None:
+        """Create a directory and its parents, unless they exist."""
         os.makedirs(path, 0o700, exist_ok=True)
 
     def fsync_dir(self, path: str) -> None:
+        """Flush a directory, so that file creations, renames and deletions in it are durable."""
         handle = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             system.sync(handle)

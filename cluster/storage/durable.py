@@ -505,13 +505,19 @@ def open_storage(
     *,
     hopeful: bool = False,
 ) -> OpenedStorage:
-    """Opens the files of a member. Removes an unfinished save from the end of the log.
+    """Open a member's write-ahead log and snapshots, discarding an incomplete write at the end of the log.
 
-    If the newest snapshot is damaged, it is renamed, and an older one is used with the log after it. Raises CorruptLog,
-    CorruptSnapshot, DiskFull, StorageFailed and OSError.
+    If the newest snapshot is damaged, it is renamed, and an older snapshot is used with the log that follows it.
 
-    `hopeful` saves reading the snapshot twice: only its pieces may then report its damage. After that, the caller
-    closes the storage, and opens it without `hopeful`.
+    Args:
+        syncer: Runs blocking disk operations, usually a `WorkerThread`.
+        pause: Awaited between retries while the disk is full.
+        hopeful: Avoid reading the snapshot twice. Damage may then be reported only while its chunks are loaded. In that
+            case, close the storage and reopen it without `hopeful`.
+
+    Raises:
+        CorruptLog, CorruptSnapshot: The files are damaged.
+        DiskFull, StorageFailed, OSError: A disk operation failed.
     """
     refuse_etcds_log(disk, wal_dir)
     snapshotter = Snapshotter(disk, snap_dir)

@@ -25,12 +25,14 @@ class _AtOffset(Exception):
 
 
 class StorageFailed(_AtOffset):
-    """A final write error. The member must stop."""
+    """A disk write failed unrecoverably. The member must stop."""
 
 
 class DiskFull(Exception):
-    """The disk is full (ENOSPC, EDQUOT, EFBIG). The state has not changed. The caller must repeat the same call later,
-    before any other write."""
+    """The disk is full (ENOSPC, EDQUOT or EFBIG).
+
+    The state has not changed. Retry the same call later, before any other write.
+    """
 
     __reduce__ = reduce_error
 

@@ -88,11 +88,13 @@ class Flush:
 
 
 class WorkerThread:
-    """The `Syncer` of a real member. `run` and `flush` need a running event loop. All calls must come from one thread,
-    except `defer` within an operation.
+    """A background thread that runs a member's blocking disk operations in order.
 
-    Invariant: the worker and the flusher never run at the same time. So `flush` uses the flusher only if all operations
-    are finished, and operations that arrive during a flush must wait.
+    `run` and `flush` need a running event loop. All calls must come from one thread, except `defer` within an
+    operation.
+
+    The worker and the flusher never run at the same time: `flush` uses the flusher only if all operations have
+    finished, and operations that arrive during a flush wait.
     """
 
     def __init__(self, name: str = "disk", flusher: FsyncThread | None = None) -> None:
@@ -108,12 +110,14 @@ class WorkerThread:
         self._worker.start()
 
     def run(self, work: Callable[[], T]) -> Awaitable[T]:
+        """Queue `work`, and return an awaitable for its result."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[T] = loop.create_future()
         self.defer(lambda: _run_for(loop, future, work))
         return future
 
     def flush(self, file: Flushable) -> Awaitable[None]:
+        """Sync a file to disk after all earlier operations. Await the result to wait for the sync."""
         if self._flusher is None or self._unfinished:
             return self.run(file.sync)
         loop = asyncio.get_running_loop()
@@ -122,7 +126,7 @@ class WorkerThread:
         return flush.future
 
     def append(self, file: Flushable, write: Write) -> Awaitable[None]:
-        """Like `flush`, for a file whose `sync` first performs `write`."""
+        """Write to a file and sync it, like `flush`. The file's `sync` method must perform `write` first."""
         if self._begin_write is None or self._unfinished:
             return self.run(partial(_sync_timed, file, write))
         loop = asyncio.get_running_loop()
@@ -157,6 +161,7 @@ class WorkerThread:
             self._put(work)
 
     def defer(self, work: Callable[[], object]) -> None:
+        """Queue `work` without waiting for its result."""
         if self._flush is not None:
             self._held_back.append(work)
         else:
@@ -168,6 +173,7 @@ class WorkerThread:
         self._queue.put(work)
 
     def close(self) -> None:
+        """Finish the queued operations, and stop the thread."""
         if self._flusher is not None:
             self._flusher.close()
         if self._flush is not None:

@@ -56,35 +56,48 @@ ProtocolFactory = Callable[[], asyncio.BaseProtocol]
 
 
 class TlsError(Exception):
-    """A file is invalid, or a cipher suite is not allowed."""
+    """The TLS configuration is unusable: a file is invalid, or a cipher suite is not allowed."""
 
 
 class TlsConfig(NamedTuple):
-    """The PEM files, and the rules for the other side's certificate. `verify_clients` applies to incoming connections,
-    `verify_servers` to outgoing ones. Certificates are verified with `trusted_ca_file`, or with the system's
-    authorities. Outgoing connections show `client_cert_file`, if there is one. `allowed_cn` and `allowed_hostname`
-    are lists, see `allowed_names`. `alpn` has the protocols of incoming connections, the preferred one first.
-    """
+    """A member's TLS files in PEM format, and the rules for verifying the other side's certificate."""
 
     cert_file: str
+    """This member's certificate."""
     key_file: str
+    """The private key of `cert_file`."""
     trusted_ca_file: str | None = None
+    """The CA that verifies certificates. By default, the system's CAs."""
     crl_file: str | None = None
+    """A certificate revocation list."""
     verify_clients: bool = False
+    """Require a valid certificate on incoming connections."""
     verify_servers: bool = True
+    """Verify the certificate on outgoing connections."""
     allowed_cn: str | None = None
+    """The accepted common names, separated by commas."""
     allowed_hostname: str | None = None
+    """The accepted hostnames, separated by commas."""
     min_version: str = "TLS1.2"
+    """The oldest accepted TLS version."""
     max_version: str = ""
+    """The newest accepted TLS version. Empty means no limit."""
     cipher_suites: tuple[str, ...] = ()
+    """The allowed cipher suites. Empty means the defaults."""
     alpn: tuple[str, ...] = ()
+    """The ALPN protocols for incoming connections, in order of preference."""
     client_cert_file: str | None = None
+    """A separate certificate for outgoing connections."""
     client_key_file: str | None = None
+    """The private key of `client_cert_file`."""
     verify_caller_hosts: bool = True
+    """Require a connecting peer's certificate to match the peer's host."""
     loader: Loader = Loader()
+    """Loads the certificates and keys."""
 
     @property
     def files(self) -> tuple[str, ...]:
+        """The paths of all configured files."""
         files = (self.cert_file, self.key_file, self.trusted_ca_file, self.crl_file)
         return tuple(filter(None, (*files, self.client_cert_file, self.client_key_file)))
 

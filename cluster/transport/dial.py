@@ -39,8 +39,12 @@ Connect = Callable[..., Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWrit
 
 
 class DialError(Exception):
-    """The peer is unreachable, or rejected the request. `status` is its HTTP status, or 0. With `is_dns`, its
-    name has no current address."""
+    """A peer is unreachable or rejected the request.
+
+    Attributes:
+        status: The HTTP status of the response, or 0.
+        is_dns: Whether the peer's hostname failed to resolve.
+    """
 
     def __init__(self, reason: str, status: int = 0, *, is_dns: bool = False) -> None:
         super().__init__(reason)
@@ -72,8 +76,12 @@ async def open_connection(host: str, port: int, **options: Any) -> tuple[asyncio
 
 
 class Dialler:
-    """Opens all connections to other members: streams, snapshots and questions. `connect` takes the arguments of
-    `asyncio.open_connection`, and is called for each of them. With `requires_tls`, other URLs count as unreachable."""
+    """Opens the outgoing connections to other members, for Raft streams, snapshots and queries.
+
+    Args:
+        connect: Called for each connection, with the arguments of `asyncio.open_connection`.
+        requires_tls: Treat URLs without TLS as unreachable.
+    """
 
     def __init__(self, tls: Tls | None = None, connect: Connect = open_connection, requires_tls: bool = False) -> None:
         self._requires_tls = requires_tls
@@ -82,27 +90,32 @@ class Dialler:
 
     @property
     def uses_certificates(self) -> bool:
-        """Whether a peer must show a certificate."""
+        """Whether peers must present a certificate."""
         return self._tls is not None and self._tls.config.verify_clients
 
     def at(self, address: str) -> Dialler:
-        """A dialler that connects to this address instead of a URL's host. TLS still verifies that host."""
+        """Return a dialler that connects to `address` instead of a URL's host. TLS still verifies the URL's host."""
         connect = self._connect
         return Dialler(self._tls, lambda _, port, **options: connect(address, port, **options), self._requires_tls)
 
     def identifies(self, certificate: Certificate, urls: Iterable[str], remote: str) -> bool:
-        """Whether a caller from `remote` with this verified certificate may be the member with these URLs."""
+        """Return whether a peer at `remote` with this verified certificate can be the member with these URLs."""
         return self._tls.identifies(certificate, urls, remote) if self._tls else names_one_of(certificate, urls)
 
     async def request(self, url: str, method: str, path: str, headers: Mapping[str, str], *, expect: int) -> Connection:
-        """Sends a request head to a peer URL. Returns the connection if the peer answers with the status `expect`.
-        Otherwise, it closes the connection and raises DialError. The caller limits the time with `asyncio.timeout`."""
+        """Send an HTTP request line and headers to a peer, and return the open connection.
+
+        Use `asyncio.timeout` to limit the wait.
+
+        Raises:
+            DialError: The peer is unreachable, or the response status is not `expect`. The connection is closed.
+        """
         return (await self.exchange_heads(url, method, path, headers, expect=expect))[0]
 
     async def exchange_heads(
         self, url: str, method: str, path: str, headers: Mapping[str, str], *, expect: int
     ) -> tuple[Connection, dict[str, str]]:
-        """Like `request`, and also returns the headers of the response, with names in lower case."""
+        """Send a request like `request`, and return the connection and the response headers with lowercase names."""
         connection = await self._open(url)
         try:
             connection.writer.write(_head(url, method, path, headers))
@@ -118,7 +131,11 @@ class Dialler:
         return connection, theirs
 
     async def get(self, url: str, path: str) -> Answer:
-        """The answer to a GET request. Raises DialError unless its status is 200. The caller limits the time."""
+        """Send a GET request to a peer, and return the response. Use `asyncio.timeout` to limit the wait.
+
+        Raises:
+            DialError: The peer is unreachable, or the response status is not 200.
+        """
         connection = await self._open(url)
         try:
             begun = perf_counter()

@@ -33,8 +33,11 @@ def is_endpoint(path: str) -> bool:
 
 
 def peer_handler(transport: Transport, extra: Handler) -> Handler:
-    """A handler for aiohttp's low-level server. `extra` answers all other paths. Call `Transport.stop` before the
-    server's `shutdown`, which would otherwise wait for the open streams."""
+    """Create a handler for aiohttp's low-level server that accepts Raft streams and snapshots from peers.
+
+    `extra` handles all other paths. Call `Transport.stop` before the server's `shutdown`, which would otherwise wait
+    for the open streams.
+    """
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
         if request.path == STREAM_PATH:

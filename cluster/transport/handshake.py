@@ -17,13 +17,18 @@ PROTOCOL_VERSION = "1"
 
 
 class Identity(NamedTuple):
-    """This member's ids, its version for information, its peer URLs, and its `--initial-cluster-token`."""
+    """The information with which a member introduces itself to its peers."""
 
     cluster_id: int
+    """The ID of the member's cluster."""
     member_id: int
+    """The member's own ID."""
     version: str = ""
+    """The version of the member's program."""
     peer_urls: tuple[str, ...] = ()
+    """The URLs at which peers reach the member."""
     token: str = ""
+    """The value of `--initial-cluster-token`."""
 
 
 class Refusal(NamedTuple):

@@ -74,16 +74,21 @@ class TransportListener(Protocol):
 
 
 class Transport:
-    """The connections between this member and all others. Set `data_check` before the first `add_peer`."""
+    """The connections that carry Raft messages and snapshots between this member and its peers."""
 
     def __init__(
         self, identity: Identity, *, dialler: Dialler, snapshots: SnapshotFiles, random: random.Random
     ) -> None:
         self.identity = identity
+        """How this member introduces itself."""
         self.stats = TransportStats()
+        """Traffic statistics."""
         self.informs_removed = True
+        """Whether a removed member is told about its removal when it connects."""
         self.data_check: DataCheck | None = None
+        """Detects members that have lost data. Set it before the first `add_peer`."""
         self.snapshot_room: SnapshotRoom | None = None
+        """Makes disk space available for incoming snapshots."""
         self._dialler = dialler
         self._snapshots = snapshots
         self._random = random
@@ -103,8 +108,10 @@ class Transport:
     # Members
 
     def add_peer(self, member_id: int, urls: Sequence[str]) -> None:
-        """Connects to a member, at `start` at the earliest, and accepts its connections. A known member gets the new
-        URLs. This member's own id is ignored."""
+        """Add a peer to exchange messages with, or update the URLs of a known peer.
+
+        No connection is opened before `start`. This member's own ID is ignored.
+        """
         if member_id == self.identity.member_id:
             return
         self._removed.discard(member_id)
@@ -126,7 +133,7 @@ class Transport:
             self._start_stream(self._loop, member_id)
 
     def remove_peer(self, member_id: int) -> None:
-        """Closes all connections with a member, and refuses new ones."""
+        """Close all connections with a member, and refuse new ones."""
         self._removed.add(member_id)
         self._peers.pop(member_id, None)
         self._versions.pop(member_id, None)
@@ -139,20 +146,21 @@ class Transport:
             inbound.close()
 
     def active_since(self, member_id: int) -> float | None:
-        """The time (loop clock) at which the connection to this member was opened. None if there is no connection."""
+        """Return the event loop time at which the connection to a member was opened, or None if there is none."""
         peer = self._peers.get(member_id)
         return peer.active_since if peer else None
 
     def version_of(self, member_id: int) -> str | None:
-        """The version that the member's program stated when it connected. None if the member is not connected."""
+        """Return the program version that a member reported, or None if the member is not connected."""
         return self._versions.get(member_id) if member_id in self._inbound else None
 
     @property
     def uses_certificates(self) -> bool:
+        """Whether peers must present a certificate."""
         return self._dialler.uses_certificates
 
     def ask_members(self, member: Member, answered: Callable[[Membership | None], None]) -> None:
-        """Asks another member which members it knows. `answered` gets None if there is no answer."""
+        """Request a peer's member list in the background. `answered` receives the list, or None on failure."""
         if self._loop is not None:
             task = self._loop.create_task(self._ask_members(member, answered))
             self._asking.add(task)
@@ -169,8 +177,10 @@ class Transport:
     # Sending
 
     def send(self, messages: Iterable[Message]) -> None:
-        """Sends messages, with one write for each member. Never blocks: it drops messages without a connection or with
-        a full buffer, because raft repeats all important ones."""
+        """Send messages without blocking, with one write per member.
+
+        Messages are dropped if there is no connection or the buffer is full. Raft retransmits those that matter.
+        """
         if self._loop is None:
             return
         by_member: dict[int, list[Message]] = {}
@@ -213,8 +223,10 @@ class Transport:
     def check(
         self, headers: Mapping[str, str], remote: str | None, certificate: Certificate | None = None
     ) -> int | Refusal:
-        """Returns the id of the calling member, or the reason to refuse it. If members need certificates,
-        `certificate` must be valid for the member's host."""
+        """Validate an incoming connection. Returns the peer's member ID, or the reason to reject it.
+
+        If peers must present certificates, `certificate` must be valid for the member's host.
+        """
         if self._loop is None:
             return Refusal(503, "not running")
         verdict = check(headers, self.identity, self._peers, self._removed)
@@ -228,7 +240,7 @@ class Transport:
         return verdict
 
     def refused(self, refusal: Refusal, remote: str | None) -> Refusal:
-        """Logs a refusal once an hour for each address, and returns it."""
+        """Log a rejected connection, at most once an hour per address and reason. Returns `refusal`."""
         if self._refusals.passes((remote, refusal)):
             fields = {"remote": remote, "reason": with_advice(refusal.reason)}
             log.warning("peer connection rejected", extra={"fields": fields})
@@ -261,13 +273,13 @@ class Transport:
         return member_id
 
     def response_headers(self, caller: int) -> dict[str, str]:
-        """The headers for a caller that `check` has accepted."""
+        """Return the response headers for a peer that `check` has accepted."""
         return {} if self.data_check is None else as_header(self.data_check.introduce(caller))
 
     def accept_stream(
         self, sender: int, transport: asyncio.Transport, http_protocol: asyncio.Protocol
     ) -> InboundStream:
-        """Takes over a connection that `check` has accepted, and closes an older one from the same member."""
+        """Take over a connection that `check` has accepted, and close any older one from the same member."""
         peer = self._peers[sender]
         previous = self._inbound.get(sender)
         if previous is not None:
@@ -279,7 +291,7 @@ class Transport:
         return stream
 
     async def receive_snapshot(self, sender: int, body: ByteReader, length: int) -> Refusal | None:
-        """Receives a snapshot, then passes on its message. Returns the reason if that fails."""
+        """Receive a snapshot, and pass its message to the listener. Returns None, or the reason for a failure."""
         if self._receiving is not None:
             self._receiving[1].contest()
             return Refusal(503, "another snapshot is being received")
@@ -326,14 +338,14 @@ class Transport:
     # Starting and stopping
 
     def start(self, listener: TransportListener) -> None:
-        """Connects to the other members, and accepts connections. Before that, it answers them with status 503."""
+        """Connect to the peers, and start accepting their connections. Until then, peers receive status 503."""
         self._listener = listener
         self._loop = asyncio.get_running_loop()
         for member_id in self._peers:
             self._start_stream(self._loop, member_id)
 
     async def stop(self) -> None:
-        """Closes all connections after sending the remaining data. Call this before the listener's cleanup."""
+        """Send the remaining data, and close all connections. Call this before the listener's cleanup."""
         self._loop = None
         tasks: list[asyncio.Task[Any]] = [*self._streams.values(), *self._sending.values(), *self._asking]
         if self._receiving is not None:

@@ -9,16 +9,17 @@ from __future__ import annotations
 import ast
 from collections.abc import Iterator
 from functools import cache
+from inspect import cleandoc
 from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
-from docs.tools import markdown
+from docs.tools import docstrings, markdown
 
 ROOT = Path(__file__).parents[2]
 OURS = ("raft", "cluster", "etcdpy")
 WIDTH = 88
-ASYNC = "A class with `Async` in its name does the same as the blocking one, for asyncio."
+ASYNC = "Classes whose names start with `Async` are the asyncio versions of the blocking classes."
 INTERNAL = {
     ("Client", "AsyncClient"): ("session", "tls", "run", "candidates"),
     ("Comparison", "Operation", "Put", "Get", "Delete"): ("kind", "fields", "result"),
@@ -140,13 +141,15 @@ def _definitions(module: str, body: list[ast.stmt]) -> dict[str, Definition]:
             case ast.Assign(targets=[target]) | ast.AnnAssign(target=target):
                 name = _text(module, target)
                 found[name] = Definition(name, module, node, _string(following))
+            case ast.With():
+                found |= _definitions(module, node.body)
     return found
 
 
 def _string(statement: ast.stmt) -> str:
     match statement:
         case ast.Expr(ast.Constant(str(text))):
-            return text
+            return cleandoc(text)
     return ""
 
 
@@ -241,9 +244,9 @@ def _describe(definition: Definition, *, is_returned: bool) -> Iterator[str]:
     if not isinstance(definition.node, ast.ClassDef):
         is_fixture = any("fixture" in text for text in _decorators(definition))
         yield "" if is_fixture else markdown.code(_declaration(definition), "python")
-        yield markdown.paragraphs(definition.doc)
+        yield docstrings.render(_required_doc(definition))
     elif _is_exception(definition):
-        yield markdown.paragraphs(definition.doc)
+        yield docstrings.render(_required_doc(definition))
         yield f"A subclass of {' and '.join(f'`{base}`' for base in _bases(definition))}."
     else:
         yield from _describe_class(definition, is_returned)
@@ -256,17 +259,20 @@ def _describe_class(definition: Definition, is_returned: bool) -> Iterator[str]:
         yield markdown.code(_signature(f"class {definition.name}", constructor.module, constructor.node, ""), "python")
     elif bases and not is_returned:
         yield markdown.code(f"class {definition.name}({bases})", "python")
-    yield markdown.paragraphs(definition.doc)
+    yield docstrings.render(_required_doc(definition))
+    if constructor and not is_returned:
+        yield docstrings.render(constructor.doc)
     uses = {"__enter__": "with", "__aenter__": "async with", "__iter__": "for", "__aiter__": "async for"}
     if statements := [f"`{statement}`" for method, statement in uses.items() if method in members]:
-        yield f"It works in {' and in '.join(statements)}."
+        yield f"Supports {' and '.join(statements)}."
     public = {name: one for name, one in members.items() if name != "__init__" and _is_shown(name, definition)}
     methods = {name: one for name, one in public.items() if isinstance(one.node, Function) and not _is_property(one)}
-    yield "\n".join(_attribute(name, one) for name, one in public.items() if name not in methods)
+    if attributes := [_attribute(name, one) for name, one in public.items() if name not in methods]:
+        yield "\n".join(["**Attributes:**", "", *attributes])
     for name, method in methods.items():
         yield f"#### `{definition.name}.{name}`"
         yield markdown.code(_declaration(method), "python")
-        yield markdown.paragraphs(method.doc)
+        yield docstrings.render(_required_doc(method))
 
 
 def _is_shown(member: str, of_class: Definition) -> bool:
@@ -290,7 +296,16 @@ def _attribute(name: str, definition: Definition) -> str:
             shown = _text(definition.module, definition.node)
         case _:
             shown = name
-    return f"- `{shown}`" + (f": {markdown.line(definition.doc)}" if definition.doc else "")
+    return f"- `{shown}`: {markdown.line(_required_doc(definition))}"
+
+
+def _required_doc(definition: Definition) -> str:
+    if not docstrings.has_summary(definition.doc):
+        raise ValueError(
+            f"{definition.module}, line {definition.node.lineno}: {definition.name} is in the API reference,"
+            " so it needs a docstring that starts with a summary"
+        )
+    return definition.doc
 
 
 def _declaration(definition: Definition) -> str:

@@ -7,10 +7,14 @@ from typing import Any
 
 
 class EtcdError(Exception):
-    """An error response of the cluster, or a missing response.
+    """The base class of the client's errors: the cluster returned an error or did not respond.
 
-    `code` is etcd's error code in v2, gRPC's status in v3, or 0 if there is none. `message` is etcd's text. In v2,
-    `cause` is usually the key with the error, and `index` is the store's index at that time."""
+    Attributes:
+        code: etcd's error code in v2, the gRPC status in v3, or 0 if there is none.
+        message: etcd's error message.
+        cause: In v2, usually the affected key.
+        index: In v2, the store's index at the time of the error.
+    """
 
     def __init__(self, message: str, code: int = 0, cause: str = "", index: int = 0) -> None:
         super().__init__(message, code, cause, index)
@@ -25,8 +29,12 @@ class EtcdError(Exception):
 
 
 class Unavailable(EtcdError):
-    """No member answered, and nothing was changed. `reasons` has the reason for each URL. `unreachable` has the URLs
-    where the network failed or timed out, as opposed to TLS or HTTP."""
+    """No member could serve the request. Nothing was changed.
+
+    Attributes:
+        reasons: The reason for the failure at each URL.
+        unreachable: The URLs with a network failure or timeout, as opposed to a TLS or HTTP error.
+    """
 
     def __init__(
         self,
@@ -50,23 +58,23 @@ class NoV2Api(EtcdError):
 
 
 class UnknownOutcome(EtcdError):
-    """There was no answer to a write in time. It may have taken effect, or may still do so."""
+    """A write received no response in time. It may have been applied, or may still be applied later."""
 
 
 class ClientClosed(EtcdError):
-    """`close` was called on this client."""
+    """The client is closed, or a cache was used outside its `with` block."""
 
 
 class KeyNotFound(EtcdError):
-    """There is no such key."""
+    """The key does not exist."""
 
 
 class CompareFailed(EtcdError):
-    """The key has another value or index than expected, or other writers have kept `modify` from finishing."""
+    """The key's value or index is not the expected one, or `modify` timed out because of concurrent writers."""
 
 
 class NotAFile(EtcdError):
-    """The operation needs a key with a value, but this one is a directory."""
+    """The operation requires a key with a value, but the key is a directory."""
 
 
 class NotADirectory(EtcdError):
@@ -82,23 +90,26 @@ class RootIsReadOnly(EtcdError):
 
 
 class DirectoryNotEmpty(EtcdError):
-    """Only a `recursive` delete removes a directory with something in it."""
+    """The directory is not empty. Pass `recursive=True` to delete it with its contents."""
 
 
 class PermissionDenied(EtcdError):
-    """The name or password is wrong, or the user has no permission for this."""
+    """The username or password is wrong, or the user lacks permission for the request."""
 
 
 class HistoryCleared(EtcdError):
-    """The requested index or revision is too old. v2 keeps the last 1,000 events, and v3 those since a compaction."""
+    """The requested index or revision is too old.
+
+    v2 keeps the last 1,000 events. v3 keeps all revisions since the last compaction.
+    """
 
 
 class InvalidRequest(EtcdError):
-    """The server did not understand the request."""
+    """The server rejected the request as invalid."""
 
 
 class LeaseLost(EtcdError):
-    """A lock, an election or a lease ended before its holder released it, or a request names a lease that is gone."""
+    """A lock, election or lease was lost before its release, or a request refers to a lease that no longer exists."""
 
 
 BY_CODE: dict[int, type[EtcdError]] = {

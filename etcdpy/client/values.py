@@ -10,22 +10,29 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A key: a file with a `value`, or a directory with `nodes`."""
+    """A v2 key: either a file with a value, or a directory of other nodes."""
 
     key: str
+    """The full path."""
     value: str | None = None
+    """The value of a file, or None for a directory."""
     dir: bool = False
+    """Whether the node is a directory."""
     nodes: tuple[Node, ...] = ()
+    """The children of a directory."""
     created_index: int = 0
+    """The index at which the node was created."""
     modified_index: int = 0
+    """The index at which the node was last modified."""
     ttl: int | None = None
-    """The remaining seconds. None if the key doesn't expire."""
+    """The seconds until the key expires, or None if it does not expire."""
     expiration: datetime | None = None
+    """The time at which the key expires, or None."""
     index: int = 0
-    """The store's index at the time of the response. `watch(key, after=node.index)` gets all later changes."""
+    """The store's index at the time of the response. Pass it to `watch` as `after` to receive all later changes."""
 
     def files(self) -> Iterator[Node]:
-        """Yields all files in this directory, at any depth. For a file, yields the file itself."""
+        """Yield all files that were read under this directory, at any depth. A file yields itself."""
         left = [self]
         while left:
             node = left.pop()
@@ -41,14 +48,18 @@ class Node:
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One change: `action` is etcd's name for it, such as `set`, `delete` or `expire`."""
+    """A change to one key, returned by a write or reported by a watch."""
 
     action: str
+    """etcd's name for the change, such as `set`, `delete` or `expire`."""
     node: Node
+    """The node after the change."""
     previous: Node | None = None
+    """The node before the change, if it existed."""
 
     @property
     def index(self) -> int:
+        """The index of the change."""
         return self.node.modified_index
 
     def __repr__(self) -> str:
@@ -57,34 +68,48 @@ class Event:
 
 @dataclass(frozen=True, slots=True)
 class Resync:
-    """A watch has missed changes, because the history of the members is too short. `node` is the present state of the
-    key, or None if it doesn't exist. The watch continues after `index`."""
+    """A notice that a watch has missed changes, because they are no longer in the members' event history."""
 
     node: Node | None
+    """The current state of the watched key, or None if it does not exist."""
     index: int
+    """The index after which the watch continues."""
 
 
 @dataclass(frozen=True, slots=True)
 class Member:
+    """A member of the cluster."""
+
     id: str
+    """The member ID in hexadecimal."""
     name: str
+    """The member's `--name`."""
     peer_urls: tuple[str, ...]
+    """The URLs at which other members reach it."""
     client_urls: tuple[str, ...]
+    """The URLs at which clients reach it."""
 
 
 @dataclass(frozen=True, slots=True)
 class User:
+    """A user of the v2 API."""
+
     name: str
+    """The username."""
     roles: tuple[str, ...]
+    """The names of the user's roles."""
 
 
 @dataclass(frozen=True, slots=True)
 class Role:
-    """`read` and `write` are patterns: a key, or a prefix of keys followed by `*`."""
+    """A named set of v2 permissions. Each pattern is a key, or a prefix followed by `*`."""
 
     name: str
+    """The role name."""
     read: tuple[str, ...]
+    """The patterns that the role may read."""
     write: tuple[str, ...]
+    """The patterns that the role may write."""
 
 
 def read_node(json: dict[str, Any], index: int) -> Node:

@@ -69,10 +69,12 @@ class Catalogue:
 
 
 class Change(NamedTuple):
-    """`instance` is the state after the change, or the last state of a removed instance that the reader has seen."""
+    """A change to a service instance, yielded by `Discovery.changes`."""
 
     action: Literal["added", "changed", "removed"]
+    """What happened to the instance."""
     instance: Instance
+    """The instance after the change. For a removal, the last state that was reported."""
 
 
 class Changes:

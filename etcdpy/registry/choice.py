@@ -13,6 +13,7 @@ from etcdpy.registry.addresses import own_address
 from etcdpy.registry.instance import Instance
 
 Order: TypeAlias = Literal["round-robin", "random", "nearest"]
+"""The load balancing strategy of `Discovery.choose`."""
 
 NETWORK_BITS: Final = {4: 24, 6: 64}
 """Addresses with these common bits count as one network."""

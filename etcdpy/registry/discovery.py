@@ -26,10 +26,21 @@ FIRST_COPY_TIMEOUTS: Final = 1.2
 
 
 class Discovery:
-    """The registered instances of a service, from a copy in memory. Threads keep it up to date, so it also answers
-    while no member of the cluster does.
+    """Service discovery: look up the registered instances of a service.
 
-    Without a name, it contains all services. Without a prefix, it reads the usual places of all three formats."""
+    Lookups use an in-memory copy of the registry, so they keep working while the cluster is unreachable. Background
+    threads keep the copy current.
+
+    Args:
+        etcd: A v2 client.
+        name: The service to follow. By default, all services.
+        prefix: The registry's directory. By default, the standard directories of all three v2 formats.
+
+    Example:
+        with Discovery(client, "web") as web:
+            for instance in web.instances():
+                print(instance.address, instance.port)
+    """
 
     def __init__(self, etcd: Client, name: str | None = None, *, prefix: str | None = None) -> None:
         self._etcd = etcd
@@ -39,27 +50,41 @@ class Discovery:
 
     @property
     def age(self) -> float:
-        """The time in seconds since the copy was last known to be current. Infinite before the first copy."""
+        """The seconds since the copy was last known to be current. Infinite before the first load."""
         return self._copy.age
 
     def instances(self, *, all: bool = False) -> list[Instance]:
-        """Returns the passing instances, or with `all` also the critical ones. The first call waits for the copy, and
-        raises an EtcdError if there is none within the client's timeout."""
+        """List the passing instances. With `all=True`, include critical instances.
+
+        The first call waits for the registry to load.
+
+        Raises:
+            EtcdError: The registry could not be loaded within the client's timeout.
+        """
         copy = self._copy
         copy.wait_until_complete()
         return copy.instances(all=all)
 
     def choose(self, order: Order = "round-robin") -> Instance | None:
-        """Returns one passing instance, or None if there is none. "nearest" prefers instances on this host, then those
-        in the same network, and takes turns among them."""
+        """Pick one passing instance for load balancing. Returns None if there is none.
+
+        Args:
+            order: `round-robin`, `random` or `nearest`. `nearest` prefers instances on this host, then those in the
+                same network, and rotates among them.
+        """
         copy = self._copy
         copy.wait_until_complete()
         return copy.choose(order)
 
     def changes(self, *, all: bool = False) -> Iterator[Change]:
-        """Yields the present instances as `added`, and then each change. So a reader that begins with nothing misses
-        nothing. Without `all`, an instance that becomes critical is `removed`. Ends when `close` is called. Raises
-        PermissionDenied if the user has no permission."""
+        """Yield every current instance as `added`, then each change until `close` is called.
+
+        Args:
+            all: Include critical instances. By default, an instance that becomes critical is reported as `removed`.
+
+        Raises:
+            PermissionDenied: The user may not read the registry.
+        """
         copy = self._copy
         with copy.changed:
             changes = copy.catalogue.changes(all=all)
@@ -73,6 +98,7 @@ class Discovery:
                 yield change
 
     def close(self) -> None:
+        """Stop following the registry, and end any iteration over `changes`. The client stays open."""
         self._latest.close()
 
     @property
@@ -166,7 +192,21 @@ class _SharedCopy(_Copy):
 
 
 class AsyncDiscovery:
-    """`Discovery` for asyncio. A task keeps the copy up to date. It begins with the first call."""
+    """Service discovery: look up the registered instances of a service, with asyncio.
+
+    Lookups use an in-memory copy of the registry, so they keep working while the cluster is unreachable. Background
+    tasks start on first use and keep the copy current.
+
+    Args:
+        etcd: A v2 client.
+        name: The service to follow. By default, all services.
+        prefix: The registry's directory. By default, the standard directories of all three v2 formats.
+
+    Example:
+        async with AsyncDiscovery(client, "web") as web:
+            for instance in await web.instances():
+                print(instance.address, instance.port)
+    """
 
     def __init__(self, etcd: AsyncClient, name: str | None = None, *, prefix: str | None = None) -> None:
         self._etcd = etcd
@@ -176,27 +216,41 @@ class AsyncDiscovery:
 
     @property
     def age(self) -> float:
-        """The time in seconds since the copy was last known to be current. Infinite before the first copy."""
+        """The seconds since the copy was last known to be current. Infinite before the first load."""
         return self._latest.age if self._latest else float("inf")
 
     async def instances(self, *, all: bool = False) -> list[Instance]:
-        """Returns the passing instances, or with `all` also the critical ones. The first call waits for the copy, and
-        raises an EtcdError if there is none within the client's timeout."""
+        """List the passing instances. With `all=True`, include critical instances.
+
+        The first call waits for the registry to load.
+
+        Raises:
+            EtcdError: The registry could not be loaded within the client's timeout.
+        """
         copy = self._copy
         await copy.wait_until_complete()
         return copy.instances(all=all)
 
     async def choose(self, order: Order = "round-robin") -> Instance | None:
-        """Returns one passing instance, or None if there is none. "nearest" prefers instances on this host, then those
-        in the same network, and takes turns among them."""
+        """Pick one passing instance for load balancing. Returns None if there is none.
+
+        Args:
+            order: `round-robin`, `random` or `nearest`. `nearest` prefers instances on this host, then those in the
+                same network, and rotates among them.
+        """
         copy = self._copy
         await copy.wait_until_complete()
         return copy.choose(order)
 
     async def changes(self, *, all: bool = False) -> AsyncIterator[Change]:
-        """Yields the present instances as `added`, and then each change. So a reader that begins with nothing misses
-        nothing. Without `all`, an instance that becomes critical is `removed`. Ends when `close` is called. Raises
-        PermissionDenied if the user has no permission."""
+        """Yield every current instance as `added`, then each change until `close` is called.
+
+        Args:
+            all: Include critical instances. By default, an instance that becomes critical is reported as `removed`.
+
+        Raises:
+            PermissionDenied: The user may not read the registry.
+        """
         copy = self._copy
         changes = copy.catalogue.changes(all=all)
         while not copy.is_closed:
@@ -207,6 +261,7 @@ class AsyncDiscovery:
                 await copy.changed.wait()
 
     async def close(self) -> None:
+        """Stop following the registry, and end any iteration over `changes`. The client stays open."""
         if self._latest:
             self._latest.close()
 

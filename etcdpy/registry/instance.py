@@ -47,31 +47,40 @@ class Notes(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Instance:
+    """One registered instance of a service, with its address and health."""
+
     name: str
     """The name of the service. All instances of a service share it."""
     id: str
     """Unique among the instances of the service."""
     address: str
+    """The IP address or hostname to connect to."""
     port: int
+    """The port to connect to."""
     protocol: str = "tcp"
+    """`tcp` or `udp`."""
     tags: list[str] = field(default_factory=list, hash=False)
+    """The labels that the instance was registered with."""
     attributes: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """Metadata as key-value pairs."""
     health: Health = PASSING
+    """`passing` or `critical`."""
     host: str = ""
     """The name of the machine."""
     registered: int | None = None
-    """The time of the registration, in seconds since 1970. None if the entry doesn't tell it."""
+    """The registration time as a Unix timestamp, or None if it was not recorded."""
     unpublished: tuple[str, ...] = ()
     """The names of the attributes that DNS and the catalog don't show."""
     maintenance: str | None = None
     """The reason why an operator has disabled the instance, which may be empty. None if it is enabled."""
     notes: Notes = field(default=Notes(), compare=False, repr=False)
-    """Only a registrar has them."""
+    """Additional DNS data about a container. Set only inside a registrar."""
     bids: tuple[Bid, ...] = field(default=(), repr=False)
     """All names of a container that an agent has registered, each with its reason."""
 
     @property
     def published_attributes(self) -> dict[str, str]:
+        """The attributes that DNS and the catalog show: all except those in `unpublished`."""
         return {name: value for name, value in self.attributes.items() if name not in self.unpublished}
 
 

@@ -69,13 +69,26 @@ class _Registered(Generic[AnyClient]):
         failures: int = 3,
         remove_after: float | None = None,
     ) -> None:
-        """Without `address`, this is the address of this host that the members of the cluster can reach. `check` is
-        `tcp`, `udp`, `http[s]:/PATH`, `grpc[s]` or `exec:COMMAND`. The default `protocol` is `tcp`, or `udp` with
-        this check. The default `id` contains the address, because several hosts may have the same name.
-
-        `format` is a list, or names with commas: at most one of `json`, `registrator` and `skydns` for a v2 key, and
-        `coredns` and `grpc` for v3 keys. With only these, `etcd` may be a client of either API. `domain` is for
-        `coredns`."""
+        """
+        Args:
+            etcd: A v2 client. A v3 client also works if `format` lists only v3 formats.
+            name: The service name.
+            address: The address to advertise. By default, this host's address as seen by the cluster.
+            id: The instance ID. By default, it is built from `host` or else the address, the name and the port.
+            protocol: `tcp` or `udp`. The default is `tcp`, unless `check` is `udp`.
+            ttl: The number of seconds after which the entry expires if the process dies.
+            format: The formats to write, as a list or a comma-separated string: at most one of `json`, `registrator`
+                and `skydns` for a v2 key, plus `coredns` and `grpc` for v3 keys.
+            prefix: The registry's directory. The default depends on the format.
+            domain: The DNS domain for the `coredns` format.
+            host: The machine's name. By default, its hostname.
+            check: A health check: `tcp`, `udp`, `http[s]:/PATH`, `grpc[s]` or `exec:COMMAND`.
+            interval: The seconds between health checks.
+            timeout: The seconds after which a health check fails.
+            passes: The number of consecutive successes that make the instance passing.
+            failures: The number of consecutive failures that make the instance critical.
+            remove_after: Deregister an instance that has been critical for this many seconds, until it recovers.
+        """
         self._given_address, self._given_id, self._given_host, self._given_check = address, id, host, check
         protocol = protocol or ("udp" if check == "udp" else "tcp")
         self._etcd: AnyClient = cast(AnyClient, etcd)  # without a v2 format, no flow of v2 runs on it
@@ -103,7 +116,7 @@ class _Registered(Generic[AnyClient]):
 
     @property
     def instance(self) -> Instance:
-        """What is registered, with its present health."""
+        """The registered instance, with its current health."""
         return self._checking.instance or self._described
 
     def _place_at(self, address: str) -> None:
@@ -162,11 +175,16 @@ class _Registered(Generic[AnyClient]):
 
 
 class Registration(_Registered[Client]):
-    """Inside the `with` block, others find this instance by the name of its service.
+    """A context manager that registers a service instance for service discovery.
 
-    A thread refreshes the entry, and writes it again if it was lost. The entry is removed at the end of the block,
-    when the client is closed, and when SIGTERM arrives. If the program dies, the entry ends after `ttl` seconds. While
-    the cluster is unreachable, the program goes on, and the entry is updated when the cluster is back."""
+    A background thread renews the entry, and recreates it if it is lost. The entry is removed when the block exits,
+    when the client is closed, and on SIGTERM. If the cluster is unreachable, the program keeps running, and the entry
+    is updated when the cluster recovers.
+
+    Example:
+        with Registration(client, "web", port=8080, tags=["blue"]) as registration:
+            print(registration.instance.id)  # serve requests here
+    """
 
     def __enter__(self) -> Self:
         self._begin()
@@ -204,7 +222,12 @@ class Registration(_Registered[Client]):
 
 
 class AsyncRegistration(_Registered[AsyncClient]):
-    """`Registration` for asyncio: `async with AsyncRegistration(…)`. A task refreshes the entry."""
+    """The asyncio version of `Registration`. A background task renews the entry.
+
+    Example:
+        async with AsyncRegistration(client, "web", port=8080) as registration:
+            print(registration.instance.id)  # serve requests here
+    """
 
     _DNS_SECONDS = 0.0  # `async with` waits instead, and so other tasks go on
 

@@ -54,17 +54,20 @@ logs_of_failures: Final[list[tuple[str, str]]] = []
 
 
 class Member(Process):
-    """One member, as a process."""
+    """The process of one member of a test cluster. Get it from `Cluster.members` or `Cluster.leader`."""
 
     forks = True
-    """Whether it starts as a fork of a prepared process, if its command and environment allow that. Otherwise it is a
-    child of this process, and takes ten times as long to start."""
+    """Whether to start the member by forking a preloaded process, if its command and environment allow that. Otherwise,
+    it is a child of this process, and takes ten times as long to start."""
 
     def __init__(self, name: str, directory: Path, endpoint: str, peer_url: str, ca: Path | None) -> None:
         super().__init__(name, directory)
         self.endpoint = endpoint
+        """The client URL."""
         self.peer_url = peer_url
+        """The URL for traffic between members."""
         self.data_dir = directory / name
+        """The path of the data directory."""
         self._tls = None if ca is None else make_context(ca, None, None)
 
     def __repr__(self) -> str:
@@ -79,24 +82,30 @@ class Member(Process):
         return super()._launch(log)
 
     def stop(self) -> int:
-        """Stops the member cleanly: a leader first transfers its leadership. Returns the exit code."""
+        """Shut the member down gracefully, and return its exit code. A leader first transfers its leadership."""
         return self._end(signal.SIGTERM)
 
     def restart(self) -> None:
-        """Stops and starts it. Returns when it takes part in the cluster again."""
+        """Stop the member, start it again, and wait until it is healthy."""
         self.stop()
         self.start()
         self.wait_until_healthy()
 
     def pause(self) -> None:
-        """Pauses the member's process. Its connections stay open."""
+        """Freeze the process with SIGSTOP. Its connections stay open."""
         os.kill(self.pid, signal.SIGSTOP)
 
     def resume(self) -> None:
+        """Resume a paused process with SIGCONT."""
         os.kill(self.pid, signal.SIGCONT)
 
     def wait_until_healthy(self) -> None:
-        """Returns when it answers a quorum read. Raises RuntimeError with its log if it has ended instead."""
+        """Wait until the member serves a quorum read.
+
+        Raises:
+            RuntimeError: The process has exited. The message contains its log.
+            TimeoutError: The member is not healthy after 30 seconds.
+        """
         eventually(self._is_healthy, f"healthy member {self.name}")
 
     def _is_healthy(self) -> bool:
@@ -105,12 +114,12 @@ class Member(Process):
         return self.ask("/health") is not None
 
     def ask(self, path: str) -> Any:
-        """The JSON that this very member answers, or None if it answers with an error or not at all."""
+        """Send a GET request to this member. Returns the decoded JSON, or None if the request fails."""
         status, body = self._get(path)
         return json.loads(body) if status == 200 else None
 
     def leads(self) -> bool:
-        """Whether it is the leader, and a majority confirms this. It needs neither the v2 API nor a login."""
+        """Return whether this member is the leader, confirmed by a quorum. Needs neither the v2 API nor a login."""
         return b"\netcd_server_is_leader 1" in self._get("/metrics")[1] and self.ask("/health") is not None
 
     def _get(self, path: str) -> tuple[int, bytes]:
@@ -133,7 +142,7 @@ class Member(Process):
             connection.close()
 
     def flags_among(self, members: Iterable[Member]) -> list[str]:
-        """The flags that make it one of these members."""
+        """Return the command-line flags that start this member in a cluster of `members`."""
         return [
             f"--name={self.name}",
             f"--data-dir={self.data_dir}",
@@ -146,10 +155,26 @@ class Member(Process):
 
 
 class Cluster:
-    """Members that are healthy when `with` begins, and gone when it ends. `flags` are given to every member.
+    """A temporary cluster of real member processes on 127.0.0.1, for tests.
 
-    With `toxiproxy=True`, the methods from `partition` to `heal` disturb the network between the members. Each of them
-    replaces the disturbance before, and returns when the new one is in force. Members are given as objects or names."""
+    Entering the `with` block starts the members and waits until they are healthy. Leaving it kills them and deletes
+    their data.
+
+    The methods from `partition` to `heal` control network faults between members, which you pass as objects or names.
+    Each call replaces the previous fault, and returns once the new fault is in effect.
+
+    Args:
+        members: The number of members.
+        tls: Use TLS, with generated certificates.
+        toxiproxy: Route traffic between members through Toxiproxy. Required for network faults.
+        flags: Extra command-line flags for every member.
+
+    Example:
+        with Cluster(members=3) as cluster, cluster.client_v3() as client:
+            client.put("/a", "1")
+            cluster.leader.kill()
+            assert client.get("/a").text == "1"
+    """
 
     def __init__(
         self, members: int = 1, *, tls: bool = False, toxiproxy: bool = False, flags: Iterable[str] = ()
@@ -160,18 +185,20 @@ class Cluster:
         self._creator = os.getpid()
         with ExitStack() as resources:
             self.directory = Path(tempfile.mkdtemp(prefix="etcdpy-"))
+            """The temporary directory that contains the members' data and logs."""
             reaper().folder_made(self.directory)
             resources.callback(self._remove_files)
             ports = resources.enter_context(reserved_ports(2 * members))
             security = issue_certificates(self.directory, (HOST,)) if tls else []
             self.ca = self.directory / "ca.pem" if tls else None
-            """The path of the CA's file, with `tls=True`."""
+            """The path of the CA certificate, or None without TLS."""
             urls = [f"{'https' if tls else 'http'}://{HOST}:{port}" for port in ports]
             names = [f"m{number}" for number in range(1, members + 1)]
             self.members = tuple(
                 self._member(name, endpoint, peer_url)
                 for name, endpoint, peer_url in zip(names, urls[:members], urls[members:], strict=True)
             )
+            """The `Member` objects, named `m1`, `m2` and so on."""
             addresses = {member.name: member.peer_url.partition("://")[2] for member in self.members}
             self._network = resources.enter_context(open_network(self.directory, addresses)) if toxiproxy else None
             for member in self.members:
@@ -199,7 +226,7 @@ class Cluster:
         self._resources.close()
 
     def start(self) -> None:
-        """Starts the members that don't run. Returns when all are healthy, and know each other's client URLs."""
+        """Start any stopped members, and wait until all are healthy and know each other's client URLs."""
         for member in self.members:
             member.start()
         for member in (*self.members, *self.members[:-1]):  # the second quorum read shows what later ones published
@@ -207,69 +234,72 @@ class Cluster:
 
     @property
     def endpoints(self) -> list[str]:
+        """The client URLs of all members."""
         return [member.endpoint for member in self.members]
 
     @property
     def leader(self) -> Member:
-        """The member that a majority takes for the leader. Waits for an election."""
+        """The member that a majority recognizes as the leader. Waits for an election if necessary."""
         return eventually(self._find_leader, "leader")
 
     def client(self, **options: Any) -> Client:
-        """A client of all members. `options` are `Client`'s."""
+        """Create a blocking v2 client for this cluster. `options` are passed to its constructor."""
         return Client(self.endpoints, ca=self.ca, **options)
 
     def async_client(self, **options: Any) -> AsyncClient:
+        """Create an asyncio v2 client for this cluster. `options` are passed to its constructor."""
         return AsyncClient(self.endpoints, ca=self.ca, **options)
 
     def client_v3(self, **options: Any) -> v3.Client:
-        """The same for the v3 API."""
+        """Create a blocking v3 client for this cluster. `options` are passed to its constructor."""
         return v3.Client(self.endpoints, ca=self.ca, **options)
 
     def async_client_v3(self, **options: Any) -> v3.AsyncClient:
+        """Create an asyncio v3 client for this cluster. `options` are passed to its constructor."""
         return v3.AsyncClient(self.endpoints, ca=self.ca, **options)
 
     # Faults of the network
 
     @property
     def network(self) -> Network:
-        """For other disturbances than those below: its `cut` takes any set of links, and its `url` is that of the
-        toxiproxy server."""
+        """The proxies between the members, for custom faults. Raises `ValueError` without `toxiproxy=True`."""
         if self._network is None:
             raise ValueError("there are no proxies between the members: use Cluster(toxiproxy=True)")
         return self._network
 
     def partition(self, *groups: Iterable[Member | str]) -> None:
-        """Members of different groups exchange nothing."""
+        """Partition the network: drop all traffic between members of different groups."""
         names = [self._names(group) for group in groups]
         self._names(itertools.chain(*names))  # no member belongs to two groups
         self.network.cut(between(*names))
 
     def isolate(self, member: Member | str) -> None:
-        """This member exchanges nothing with any other."""
+        """Drop all traffic between one member and the others."""
         [name] = self._names([member])
         self.network.cut(between([name], {one.name for one in self.members} - {name}))
 
     def bridge(self) -> None:
-        """Two halves exchange nothing. One member in the middle reaches all others. With three members, one pair is
-        cut."""
+        """Split the cluster into two halves that can both reach one member in the middle.
+
+        With three members, this disconnects one pair. With fewer, it raises `ValueError`.
+        """
         self.network.cut(bridge(self._names(self.members)))
 
     def ring(self) -> None:
-        """Each member reaches only its two neighbours. Raises ValueError with three members, because all are
-        neighbours."""
+        """Let each member reach only its two neighbours. Raises `ValueError` with fewer than four members."""
         self.network.cut(ring(self._names(self.members)))
 
     def cut_one_way(self, sender: Member | str, receiver: Member | str) -> None:
-        """What `sender` sends to `receiver` is lost. What `receiver` sends arrives."""
+        """Drop the messages from `sender` to `receiver`, but not those in the other direction."""
         a, b = self._names([sender, receiver])
         self.network.cut({(a, b)})
 
     def slow(self, ms: int) -> None:
-        """Every message between members takes that much longer."""
+        """Add `ms` milliseconds of latency to every message between members."""
         self.network.slow(ms)
 
     def heal(self) -> None:
-        """Removes all disturbances, also your own toxics."""
+        """Remove all network faults, including toxics that the test has added."""
         self.network.heal()
 
     def _names(self, members: Iterable[Member | str]) -> list[str]:

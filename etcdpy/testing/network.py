@@ -34,7 +34,7 @@ OWN: Final = "cluster_"
 log = logging.getLogger(__name__)
 
 Link: TypeAlias = tuple[str, str]
-"""The names of a sender and a receiver."""
+"""One direction between two members: the names of the sender and the receiver."""
 
 
 class Wanted(NamedTuple):
@@ -51,21 +51,24 @@ class Wanted(NamedTuple):
 
 
 class Network:
-    """The proxies between these members. `url` is that of the toxiproxy server.
+    """The Toxiproxy proxies between the members, available as `Cluster.network`.
 
-    `cut`, `slow` and `heal` replace the disturbance before, and return when the new one is in force."""
+    `cut`, `slow` and `heal` replace the previous fault, and return once the change is in effect.
+    """
 
     def __init__(self, url: str, names: Sequence[str], server: Process | None = None) -> None:
         self.url = url
+        """The URL of the Toxiproxy server."""
         self._names = names
         self._server = server
         self._wanted: Collection[Wanted] = ()
 
     def cut(self, links: Collection[Link]) -> None:
-        """Drops what these senders send to these receivers.
+        """Drop the traffic on the given `(sender, receiver)` links. Raises `ValueError` for an unknown link.
 
-        If only one direction is cut, the sender's answers on the receiver's connections still arrive. They have no raft
-        messages. Without them, the receiver could not open connections, so the other direction would be cut, too."""
+        If only one direction is cut, the sender's responses on the receiver's connections still arrive. They carry no
+        Raft messages, and the receiver needs them to open connections.
+        """
         if unknown := set(links) - set(permutations(self._names, 2)):
             raise ValueError(f"link {min(unknown)}: expected two of {', '.join(self._names)}")
         lost = {Wanted(f"{a}-{b}", "timeout", 0, "upstream") for a, b in links}
@@ -73,14 +76,14 @@ class Network:
         self._disturb(lost | answers)
 
     def slow(self, ms: int) -> None:
-        """Delays everything that members send to each other."""
+        """Add `ms` milliseconds of latency to all traffic between members."""
         if ms < 0:
             raise ValueError(f"ms {ms}: expected 0 or more")
         links = permutations(self._names, 2)
         self._disturb({Wanted(f"{a}-{b}", "latency", ms, stream) for a, b in links for stream in STREAMS})
 
     def heal(self) -> None:
-        """Removes all toxics, also those of the test, and enables all proxies."""
+        """Remove all toxics, including the test's own, and enable all proxies."""
         self._wanted = ()
         self.run(Toxiproxy.reset)
 
@@ -89,11 +92,14 @@ class Network:
         self.run(partial(_replace, wanted))
 
     def run(self, work: Callable[[Toxiproxy], Coroutine[Any, Any, None]]) -> None:
-        """Runs it in another thread, because this one may already have an event loop.
+        """Call the coroutine function `work` with a Toxiproxy client, and wait for it to finish.
 
-        A server that doesn't answer is restarted, and `work` runs once more. That is the only cure for toxiproxy's
-        deadlock when a connection breaks while its toxics change. The last `cut` or `slow` stays in force, but all
-        connections end, and so do the test's own toxics and proxies."""
+        `work` runs in another thread, because the calling thread may already have an event loop.
+
+        Toxiproxy can deadlock if a connection breaks while its toxics change. An unresponsive server is therefore
+        restarted, and `work` is retried once. The last `cut` or `slow` stays in effect, but all connections and the
+        test's own toxics and proxies are lost.
+        """
 
         async def run() -> None:
             async with Toxiproxy(self.url) as toxiproxy:

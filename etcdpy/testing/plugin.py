@@ -63,22 +63,24 @@ def _real_files() -> AbstractContextManager[object]:
 
 @pytest.fixture
 def etcd(_etcdpy_spares: NewCluster) -> Iterator[Client]:
-    """A client of a new cluster with one member and an empty store."""
+    """Provide a v2 client for a new, empty, single-member cluster that lasts for one test."""
     with _etcdpy_spares() as cluster, cluster.client() as client:
         yield client
 
 
 @pytest.fixture
 def etcd_v3(_etcdpy_spares: NewCluster) -> Iterator[v3.Client]:
-    """The same for the v3 API."""
+    """Provide a v3 client for a new, empty, single-member cluster that lasts for one test."""
     with _etcdpy_spares() as cluster, cluster.client_v3() as client:
         yield client
 
 
 @pytest.fixture(scope="session")
 def etcd_cluster(_etcdpy_spares: NewCluster) -> Iterator[Cluster]:
-    """A cluster with one member for the whole session, for an application that starts once. Its keys stay from one test
-    to the next. `etcd` and `etcd_v3` have other members."""
+    """Provide a single-member `Cluster` for the whole session, for an application that starts only once.
+
+    Its keys persist between tests. The `etcd` and `etcd_v3` fixtures use separate clusters.
+    """
     with _etcdpy_spares() as cluster:
         yield cluster
 

@@ -17,26 +17,28 @@ class Process:
 
     def __init__(self, name: str, directory: Path) -> None:
         self.name = name
+        """The name, such as `m1`."""
         self.log = directory / f"{name}.log"
-        """The path of its log file."""
+        """The path of the log file."""
         self.command: list[str] = []
-        """Its program and flags. Changes count from the next start on."""
+        """The program and its flags. Changes take effect at the next start."""
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
-        """Changes count from the next start on."""
+        """The environment variables. Changes take effect at the next start."""
         self._process: subprocess.Popen[bytes] | Fork | None = None
 
     @property
     def is_running(self) -> bool:
+        """Whether the process has started and not yet exited."""
         return self._process is not None and self._process.poll() is None
 
     @property
     def pid(self) -> int:
-        """The id of the running process, or of the last one."""
+        """The ID of the current or most recent process."""
         assert self._process is not None, f"{self.name} was never started"
         return self._process.pid
 
     def start(self) -> None:
-        """Starts the program unless it is running, and returns at once."""
+        """Start the process unless it is running. Does not wait until it is ready."""
         if self.is_running:
             return
         self.kill()  # if it has ended by itself, the reaper must forget its id
@@ -50,11 +52,11 @@ class Process:
         return subprocess.Popen(self.command, stdout=log, stderr=log, env=self.environment, start_new_session=True)
 
     def kill(self) -> None:
-        """Ends it without a warning, as `kill -9` does."""
+        """Kill the process with SIGKILL, and wait for it to exit."""
         self._end(signal.SIGKILL)
 
     def send(self, number: int) -> None:
-        """Sends a signal if the program is running, and returns at once."""
+        """Send a signal to the process if it is running, without waiting."""
         if self._process is not None:
             self._process.send_signal(number)
 
@@ -70,4 +72,5 @@ class Process:
 
     @property
     def log_text(self) -> str:
+        """The contents of the log file."""
         return self.log.read_text(errors="replace") if self.log.exists() else ""

@@ -32,6 +32,7 @@ from etcdpy.client.http import JSON, Answer, ConnectionFailed, Request
 T = TypeVar("T")
 Work: TypeAlias = Coroutine[Any, Any, T]
 Entered: TypeAlias = AbstractAsyncContextManager["Toxic"]
+"""An asynchronous context manager that adds a `Toxic`, and removes it on exit."""
 
 ANY_PORT: Final = "127.0.0.1:0"
 NOT_FOUND: Final = 404
@@ -133,16 +134,21 @@ def version_in(text: str) -> str:
 
 @dataclass
 class Proxy:
-    """A proxy as it was at the last answer of the server.
+    """A Toxiproxy proxy. Its attributes reflect the server's last response.
 
-    The methods from `latency` to `limit_data` return a context manager that adds a toxic, and removes it at the end.
-    `upstream` is the stream from the client to the server, `downstream` the other one. `toxicity` is the share of the
-    connections that the toxic affects."""
+    The methods from `latency` to `limit_data` return an asynchronous context manager that adds a toxic, and removes it
+    on exit. Their `stream` is `upstream` (client to server) or `downstream` (server to client), and `toxicity` is the
+    fraction of connections affected.
+    """
 
     name: str
+    """The proxy's name. In a test cluster, `m1-m2` carries the connections from `m1` to `m2`."""
     listen: str
+    """The address that the proxy listens on."""
     upstream: str
+    """The address that the proxy forwards to."""
     enabled: bool
+    """Whether the proxy accepts connections."""
     _toxiproxy: Toxiproxy = field(repr=False, compare=False)
 
     @property
@@ -152,7 +158,7 @@ class Proxy:
     async def update(
         self, *, listen: str | None = None, upstream: str | None = None, enabled: bool | None = None
     ) -> None:
-        """Closes the connections if an address changes, or if the proxy is disabled."""
+        """Change the given settings. Changing an address or disabling the proxy closes its connections."""
         changes = {"listen": listen, "upstream": upstream, "enabled": enabled}
         given = {name: value for name, value in changes.items() if value is not None}
         # All versions know POST. Only newer ones know PATCH, which they prefer.
@@ -160,29 +166,31 @@ class Proxy:
         self.listen, self.upstream, self.enabled = answer["listen"], answer["upstream"], answer["enabled"]
 
     async def toxics(self) -> list[Toxic]:
+        """List the proxy's toxics."""
         return [self._toxic(fields) for fields in await self._toxiproxy._ask("GET", f"{self._path}/toxics")]
 
     async def delete(self) -> None:
+        """Delete the proxy."""
         await self._toxiproxy._ask("DELETE", self._path)
 
     def latency(self, ms: int, *, jitter: int = 0, stream: str = "downstream", toxicity: float = 1.0) -> Entered:
-        """Delays all data by `ms`, plus or minus up to `jitter`."""
+        """Delay all data by `ms` milliseconds, plus or minus up to `jitter`."""
         return self._with("latency", stream, toxicity, latency=ms, jitter=jitter)
 
     def bandwidth(self, kilobytes_per_second: int, *, stream: str = "downstream", toxicity: float = 1.0) -> Entered:
-        """Limits the speed. With 0, no data passes."""
+        """Limit the bandwidth. A limit of 0 blocks all data."""
         return self._with("bandwidth", stream, toxicity, rate=kilobytes_per_second)
 
     def slow_close(self, ms: int, *, stream: str = "downstream", toxicity: float = 1.0) -> Entered:
-        """Delays the end of a connection."""
+        """Delay the closing of each connection by `ms` milliseconds."""
         return self._with("slow_close", stream, toxicity, delay=ms)
 
     def timeout(self, ms: int, *, stream: str = "downstream", toxicity: float = 1.0) -> Entered:
-        """Drops all data, and closes the connections after `ms`. With 0, it closes them at the end of the block."""
+        """Drop all data, and close the connections after `ms` milliseconds, or on exit if `ms` is 0."""
         return self._with("timeout", stream, toxicity, timeout=ms)
 
     def reset_peer(self, ms: int = 0, *, stream: str = "downstream", toxicity: float = 1.0) -> Entered:
-        """Resets the connections after `ms`. Needs version 2.2 of the server."""
+        """Reset the connections after `ms` milliseconds. Requires Toxiproxy 2.2 or later."""
         return self._with("reset_peer", stream, toxicity, timeout=ms)
 
     def slicer(
@@ -194,12 +202,12 @@ class Proxy:
         stream: str = "downstream",
         toxicity: float = 1.0,
     ) -> Entered:
-        """Sends the data in small pieces, with `delay` microseconds between them."""
+        """Split the data into chunks of about `average_size` bytes, sent `delay` microseconds apart."""
         sizes = {"average_size": average_size, "size_variation": size_variation}
         return self._with("slicer", stream, toxicity, **sizes, delay=delay)
 
     def limit_data(self, bytes: int, *, stream: str = "downstream", toxicity: float = 1.0) -> Entered:
-        """Closes each connection after this number of bytes."""
+        """Close each connection after it has transferred this many bytes."""
         return self._with("limit_data", stream, toxicity, bytes=bytes)
 
     def _with(self, type_: str, stream: str, toxicity: float, **attributes: int) -> Entered:
@@ -208,8 +216,10 @@ class Proxy:
         return _temporarily(add, partial(self._toxiproxy._ask, "DELETE", f"{self._path}/toxics/{name}"))
 
     def down(self) -> AbstractAsyncContextManager[None]:
-        """Closes all connections and refuses new ones. At the end, the proxy is enabled again if it was enabled
-        before. If several blocks overlap, the last one enables it."""
+        """Return an asynchronous context manager that closes all connections and refuses new ones.
+
+        If the proxy was enabled before, it is enabled again when the last overlapping block exits.
+        """
         block = object()
         return _temporarily(partial(self._disable, block), partial(self._enable, block))
 
@@ -231,7 +241,7 @@ class Proxy:
     async def add(
         self, type: str, *, name: str = "", stream: str = "downstream", toxicity: float = 1.0, **attributes: int
     ) -> Toxic:
-        """Adds a toxic that stays until `Toxic.delete` or `Toxiproxy.reset`. `attributes` have the server's names."""
+        """Add a toxic that stays until `Toxic.delete` or `Toxiproxy.reset`. `attributes` use Toxiproxy's names."""
         fields = {"type": type, "name": name, "stream": stream, "toxicity": _share(toxicity), "attributes": attributes}
         return self._toxic(await self._toxiproxy._ask("POST", f"{self._path}/toxics", fields))
 
@@ -242,13 +252,18 @@ class Proxy:
 
 @dataclass
 class Toxic:
-    """One disturbance. `attributes` have the server's names, such as `latency` and `jitter`."""
+    """A fault that Toxiproxy injects into a proxy's connections."""
 
     name: str
+    """The name, unique within the proxy."""
     type: str
+    """The kind of fault, such as `latency`."""
     stream: str
+    """The affected direction: `upstream` or `downstream`."""
     toxicity: float
+    """The fraction of connections affected, from 0 to 1."""
     attributes: dict[str, int]
+    """The parameters under Toxiproxy's names, such as `latency` and `jitter`."""
     _proxy: Proxy = field(repr=False, compare=False)
 
     @property
@@ -256,7 +271,7 @@ class Toxic:
         return f"{self._proxy._path}/toxics/{quote(self.name, safe='')}"
 
     async def update(self, *, toxicity: float | None = None, **attributes: int) -> None:
-        """Changes the given values, also for open connections. Raises TypeError for an unknown attribute."""
+        """Change the given values, including for open connections. Raises `TypeError` for an unknown attribute."""
         unknown = attributes.keys() - self.attributes.keys()
         if unknown:  # the server would ignore them
             raise TypeError(f"toxic {self.type}: no attribute {min(unknown)!r}, only {', '.join(self.attributes)}")
@@ -265,6 +280,7 @@ class Toxic:
         self.toxicity, self.attributes = float(answer["toxicity"]), answer["attributes"]
 
     async def delete(self) -> None:
+        """Remove the toxic from its proxy."""
         await self._proxy._toxiproxy._ask("DELETE", self._path)
 
 

@@ -66,7 +66,7 @@ _from_row: Final[Any] = tuple.__new__
 
 
 class CorruptLog(DataCorrupt):
-    """The log is damaged, and a power cut can't be the reason. The member must not start."""
+    """The write-ahead log is damaged in a way that a power failure cannot explain. The member must not start."""
 
 
 class RecordTooLarge(ValueError):

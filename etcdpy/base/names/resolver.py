@@ -39,7 +39,7 @@ MAX_NAMES: Final = 1024
 
 
 class DnsError(OSError):
-    """DNS has no address for a name, or none so far: if it `is_pending`, the look-up goes on, and a retry may work."""
+    """A hostname did not resolve. If `is_pending` is true, the lookup is still running, and a retry may succeed."""
 
     def __init__(self, reason: str, *, is_pending: bool = False) -> None:
         super().__init__(reason)

@@ -22,15 +22,15 @@ from etcdpy.client.watching import Watching
 
 
 class AsyncClient:
-    """A client of a cluster, with the methods, arguments and results of `Client`. Several tasks can use it at the same
-    time. Each call has a deadline.
+    """An asyncio client for the v2 API, which tasks can share.
 
-    `endpoints` are the client URLs of one or more members, in a list or separated by commas. The client learns the
-    other URLs from the cluster, and asks another member if one doesn't answer. Errors are `EtcdError`s (see
-    `errors.py`): `Unavailable` if the request had no effect, and `UnknownOutcome` if a write may have had an effect.
+    The arguments, methods and errors are the same as for `Client`.
 
-    With `discover=False`, it uses only the given URLs. `server_name` is the name in the members' certificates, if it is
-    not that in the URLs."""
+    Example:
+        async with AsyncClient("http://127.0.0.1:2379") as client:
+            await client.set("/config/mode", "fast")
+            print((await client.get("/config/mode")).value)
+    """
 
     def __init__(
         self,
@@ -54,11 +54,14 @@ class AsyncClient:
         self.candidates = self._connections.candidates
         """The keys that `close` removes, also those of other packages."""
         self.users = AsyncUsers(self.session, self._connections)
+        """Methods to manage users."""
         self.roles = AsyncRoles(self.session, self._connections)
+        """Methods to manage roles and their permissions."""
         self.auth = AsyncAuth(self.session, self._connections)
+        """Methods to turn authentication on and off."""
 
     async def close(self) -> None:
-        """Removes the keys of this client's locks, elections and `lease` blocks, and closes its connections."""
+        """Close the connections, and remove the keys of this client's locks, elections and `lease` blocks."""
         self.session.manager.is_closed = True
         await self._connections.close()
 
@@ -71,28 +74,56 @@ class AsyncClient:
     # Keys
 
     async def get(self, key: str, *, recursive: bool = False, sorted: bool = False, quorum: bool = False) -> Node:
-        """Returns a file or a directory. With `quorum`, the result contains all writes that were acknowledged before.
-        Without it, the result comes from a single member and may be older."""
+        """Read a key or a directory.
+
+        Args:
+            recursive: Include all descendants of a directory, not only its children.
+            sorted: Sort the children by key.
+            quorum: Make the read linearizable. By default, a single member responds, and the result may be stale.
+
+        Raises:
+            KeyNotFound: The key does not exist.
+        """
         return await self.run(keys.get(self.session, key, recursive=recursive, sort=sorted, quorum=quorum))
 
     async def ls(self, key: str = "/") -> list[Node]:
-        """Returns the nodes of a directory, sorted by key. For a file, returns the file itself."""
+        """List the children of a directory, sorted by key. For a file, the list contains the file itself.
+
+        Raises:
+            KeyNotFound: The key does not exist.
+        """
         return await self.run(keys.listing(self.session, key))
 
     async def set(self, key: str, value: str, *, ttl: int | None = None) -> Event:
-        """Writes the value, also over an existing one. With `ttl`, the key expires after this number of seconds."""
+        """Write a key, replacing any existing value. With `ttl`, the key expires after that many seconds.
+
+        Raises:
+            NotAFile: The key is a directory.
+        """
         return await self.run(keys.put(self.session, key, value, ttl))
 
     async def create(self, key: str, value: str, *, ttl: int | None = None) -> Event:
-        """Raises KeyExists if the key already exists."""
+        """Write a key only if it does not exist yet. With `ttl`, the key expires after that many seconds.
+
+        Raises:
+            KeyExists: The key already exists.
+        """
         return await self.run(keys.put(self.session, key, value, ttl, prevExist="false"))
 
     async def update(self, key: str, value: str, *, ttl: int | None = None) -> Event:
-        """Raises KeyNotFound if the key doesn't exist."""
+        """Replace the value of an existing key. With `ttl`, the key expires after that many seconds.
+
+        Raises:
+            KeyNotFound: The key does not exist.
+        """
         return await self.run(keys.put(self.session, key, value, ttl, prevExist="true"))
 
     async def create_in_order(self, directory: str, value: str, *, ttl: int | None = None) -> Event:
-        """Creates a key in the directory. Its name comes after all earlier ones in sorted order."""
+        """Create a key in a directory, with a generated name that sorts after all earlier generated names.
+
+        Returns:
+            An event whose `node.key` is the new key.
+        """
         return await self.run(keys.post(self.session, directory, value, ttl))
 
     async def compare_and_swap(
@@ -104,35 +135,71 @@ class AsyncClient:
         previous_index: int | None = None,
         ttl: int | None = None,
     ) -> Event:
-        """Writes the value if the key still has the given value and index. Otherwise, raises CompareFailed."""
+        """Write a key only if its value, its `modified_index`, or both are as expected.
+
+        Raises:
+            CompareFailed: The value or index differs.
+            KeyNotFound: The key does not exist.
+            ValueError: Neither condition was given, or `previous_value` is empty.
+        """
         return await self.run(keys.put(self.session, key, value, ttl, **keys.condition(previous_value, previous_index)))
 
     async def compare_and_delete(
         self, key: str, *, previous_value: str | None = None, previous_index: int | None = None
     ) -> Event:
-        """Deletes the key if it still has the given value and index. Otherwise, raises CompareFailed."""
+        """Delete a key only if its value, its `modified_index`, or both are as expected.
+
+        Raises:
+            CompareFailed: The value or index differs.
+            KeyNotFound: The key does not exist.
+            ValueError: Neither condition was given, or `previous_value` is empty.
+        """
         return await self.run(keys.delete(self.session, key, **keys.condition(previous_value, previous_index)))
 
     async def delete(self, key: str, *, recursive: bool = False, dir: bool = False) -> Event:
-        """Deletes a file. With `dir`, it also deletes an empty directory, and with `recursive` any directory."""
+        """Delete a key or a directory.
+
+        Args:
+            recursive: Allow deleting a directory with all its contents.
+            dir: Allow deleting an empty directory.
+
+        Raises:
+            KeyNotFound: The key does not exist.
+            NotAFile: The key is a directory, and neither option is set.
+            DirectoryNotEmpty: The directory is not empty, and only `dir` is set.
+        """
         return await self.run(keys.delete(self.session, key, **keys.flags(recursive=recursive, dir=dir)))
 
     async def mkdir(self, key: str, *, ttl: int | None = None) -> Event:
-        """Raises KeyExists if the key already exists."""
+        """Create a directory and any missing parents. With `ttl`, the directory expires after that many seconds.
+
+        Raises:
+            KeyExists: The key already exists.
+        """
         return await self.run(keys.make_directory(self.session, key, ttl))
 
     async def refresh(self, key: str, ttl: int) -> Event:
-        """Gives the key a new TTL. Watches get no event for this."""
+        """Reset a key's TTL to `ttl` seconds, without changing its value or notifying watches.
+
+        Raises:
+            KeyNotFound: The key does not exist.
+        """
         return await self.run(keys.refresh(self.session, key, ttl))
 
     def watch(
         self, key: str, *, recursive: bool = False, after: int | None = None, timeout: float | None = None
     ) -> AsyncWatch:
-        """Returns all changes of the key in order, from now on or after an index. The watch survives lost connections
-        and restarts of members. See `Resync` for very long interruptions.
+        """Watch a key or directory, and iterate over its changes in order.
 
-        With `timeout`, a wait for the next change raises TimeoutError after this number of seconds. The watch stays
-        usable, and misses nothing."""
+        The watch resumes after lost connections and member restarts. It yields an `Event` for each change, or a
+        `Resync` if the changes that it missed are no longer available.
+
+        Args:
+            recursive: Also watch all keys under the directory.
+            after: Report the changes after this index, instead of only new changes.
+            timeout: Raise `TimeoutError` after waiting this many seconds for a change. The watch remains usable and
+                misses nothing.
+        """
         return AsyncWatch(
             self._connections, Watching(self.session, key, recursive=recursive, after=after, timeout=timeout)
         )
@@ -140,51 +207,62 @@ class AsyncClient:
     # The cluster
 
     async def members(self) -> list[Member]:
+        """List the members of the cluster."""
         return await self.run(cluster.members(self.session))
 
     async def leader(self) -> Member:
+        """Return the member that is the current Raft leader. Raises `Unavailable` if there is no leader."""
         return await self.run(cluster.leader(self.session))
 
     async def health(self) -> bool:
-        """Returns whether the cluster answers a quorum read."""
+        """Return whether the cluster can serve a quorum read."""
         return await self.run(cluster.is_healthy(self.session))
 
     async def version(self) -> str:
-        """Returns the version of the etcd API that the server supports."""
+        """Return the etcd API version that the server supports."""
         return await self.run(cluster.version(self.session))
 
     # Recipes
 
     def lock(self, path: str, *, ttl: int, wait: float | None = None) -> AsyncHeldLock:
-        """Only one client at a time is inside `async with client.lock(…) as lock:`.
+        """Return a distributed lock. Acquire it with an `async with` block or `acquire`.
 
-        The holder has an entry with a TTL on the server, and the client refreshes it. If the client is paused or
-        disconnected for longer than `ttl`, the entry expires and another client gets the lock. From then on,
-        `lock.held` is false for the first client, and its block ends with LeaseLost. To protect work from an outdated
-        holder, send `lock.token` with it. This number increases with every holder, so the receiver can refuse an old
-        one. While members are paused or restarted, the holder keeps the lock if one refresh in each `ttl` succeeds.
-        While there is no leader, nothing expires."""
+        The holder keeps the lock as long as one renewal per `ttl` succeeds, and nothing expires while the cluster has
+        no leader. If the client is paused or disconnected for longer, another client can acquire the lock: `held`
+        becomes false, and leaving the block raises `LeaseLost`. To fence off a stale holder, send the lock's `token` to
+        other systems, which should reject older tokens.
+
+        Args:
+            ttl: The number of seconds after which the lock expires if the client stops renewing it.
+            wait: Raise `TimeoutError` if the lock is not free within this many seconds. None waits indefinitely.
+        """
         return AsyncHeldLock(self._connections, partial(Lock, self.session, path, default_name(), ttl, wait))
 
     def election(self, path: str, name: str, *, ttl: int, wait: float | None = None) -> AsyncHeldLock:
-        """Like `lock`, for the election of a leader with a name. The value of the first entry below `path` begins with
-        this name. Pauses have the same effects as with `lock`."""
+        """Return a lock for leader election, with `name` as the candidate's name.
+
+        The value of the first key under `path` starts with the winner's name. Otherwise, it behaves like `lock`.
+        """
         return AsyncHeldLock(self._connections, partial(Lock, self.session, path, name, ttl, wait))
 
     def lease(self, key: str, value: str, *, ttl: int) -> AsyncHeld[Lease]:
-        """The key has exactly this value inside the `async with` block, and is removed at its end.
+        """Return a context manager that writes a key, keeps it alive, and deletes it on exit.
 
-        If the client fails, the key expires after `ttl` seconds. If the client is paused or disconnected for longer
-        than that, the key expires, too. Then `held` is false, and the block ends with LeaseLost. While there is no
-        leader, nothing expires."""
+        The key expires if the client crashes, or is paused or disconnected for longer than `ttl` seconds. Then `held`
+        becomes false, and leaving the block raises `LeaseLost`. Nothing expires while the cluster has no leader.
+        """
         return AsyncHeld(self._connections, partial(Lease, self.session, key, value, ttl))
 
     def counter(self, path: str) -> AsyncCounter:
-        """A number to which many clients can add. Each addition counts exactly once, also while members or other
-        clients are paused. If the result of an addition can't be found out, it raises UnknownOutcome."""
+        """Return the distributed counter stored at `path`.
+
+        Each addition is applied exactly once, even while members or other clients are paused.
+        """
         return AsyncCounter(self._connections, counter.Counter(self.session, path))
 
     def queue(self, path: str) -> AsyncQueue:
-        """Each value in the queue is taken exactly once. A taken value is gone, even if the client fails before it has
-        processed the value."""
+        """Return the distributed FIFO queue stored under `path`.
+
+        Each value is taken exactly once. A value is not redelivered if its consumer crashes before processing it.
+        """
         return AsyncQueue(self._connections, queue.Queue(self.session, path))

@@ -22,9 +22,11 @@ Kept = TypeVar("Kept", bound=Keeping)
 
 
 class AsyncHeld(BaseHeld[Kept]):
-    """An asynchronous context manager. The client holds the key inside its block. It can be used again, and tasks can
-    share it: only one at a time is inside. A child that is forked inside the block doesn't hold the key, and leaves it
-    alone."""
+    """An asynchronous context manager that holds a key and renews it until the block exits.
+
+    It is reusable, and tasks can share it: only one at a time enters the block. A child process forked inside the block
+    neither holds nor removes the key.
+    """
 
     def __init__(self, connections: Connections, make: Callable[[], Kept]) -> None:
         super().__init__(make)
@@ -56,7 +58,11 @@ class AsyncHeld(BaseHeld[Kept]):
             self._holding.leave(claim)
 
     async def wait_lost(self, timeout: float | None = None) -> bool:  # noqa: ASYNC109 - it is a result, and no error
-        """Returns True as soon as `held` is false, and False after the timeout. True is final, as with `held`."""
+        """Wait until the lock or lease is lost.
+
+        Returns:
+            True as soon as `held` is false, which is final. False if it is still held after `timeout` seconds.
+        """
         deadline = now() + seconds_of("timeout", timeout)
         keeping, ended = self._keeping, self._ended
         while self._keeping is keeping and self.held:
@@ -139,9 +145,19 @@ class AsyncAcquirable(AsyncHeld[Kept]):
     """The methods of `asyncio.Lock`, for code that can't use one block."""
 
     async def acquire(self, blocking: bool = True, timeout: float | None = -1) -> bool:  # noqa: ASYNC109 - no error
-        """Returns True with the lock. Returns False if it is not free within `timeout` seconds, or at once with
-        `blocking=False`. Without these, it waits as a block does, and raises TimeoutError after the lock's `wait`.
-        After a loss, it acquires the lock again, with no need for `release`."""
+        """Acquire the lock. A lost lock can be acquired again without calling `release`.
+
+        Args:
+            blocking: If false, do not wait for another holder.
+            timeout: The maximum wait in seconds. By default, the lock's `wait` applies.
+
+        Returns:
+            True if the lock was acquired. False if it was not free within `timeout`, or immediately with
+            `blocking=False`.
+
+        Raises:
+            TimeoutError: Neither argument was given, and the lock's `wait` has elapsed.
+        """
         seconds = acquire_seconds(blocking, timeout)
         try:
             await self._acquire(seconds)
@@ -152,8 +168,14 @@ class AsyncAcquirable(AsyncHeld[Kept]):
         return True
 
     def release(self) -> Awaitable[None]:
-        """Any task may call it. Raises RuntimeError unless the lock was acquired. The key is removed in the background.
-        Await the result to wait for that, and to get LeaseLost if the lock was lost."""
+        """Release the lock. Any task may call this.
+
+        The key is removed in the background. Await the result to wait for the removal.
+
+        Raises:
+            RuntimeError: The lock is not acquired.
+            LeaseLost: The lock was lost before the release. Raised only if the result is awaited.
+        """
         asyncio.get_running_loop()  # in another thread, it fails before it has changed anything
         if (claim := self._holding.release(self._caller(), in_background=True)) is None:
             raise RuntimeError(f"{self._keeping.key} can't be released, because it is not acquired")
@@ -163,38 +185,59 @@ class AsyncAcquirable(AsyncHeld[Kept]):
         return removal
 
     def locked(self) -> bool:
-        """Whether this object was acquired, and not yet released. Only `held` tells that the lock isn't lost."""
+        """Return whether this object has been acquired and not yet released. Use `held` to detect a lost lock."""
         return self._holding.is_acquired
 
 
 class AsyncHeldLock(AsyncAcquirable[Lock]):
+    """A distributed lock, returned by `AsyncClient.lock` and `AsyncClient.election`.
+
+    Example:
+        async with client.lock("/locks/report", ttl=10) as lock:
+            print(lock.token)
+    """
+
     @property
     def token(self) -> int:
-        """A number that is larger than those of all earlier holders."""
+        """The fencing token: a number larger than the token of any earlier holder."""
         return self._keeping.token
 
 
 class AsyncCounter:
+    """A distributed counter, returned by `AsyncClient.counter`."""
+
     def __init__(self, connections: Connections, flows: counter.Counter) -> None:
         self._run = connections.run
         self._flows = flows
 
     async def add(self, n: int = 1) -> int:
-        """Returns the sum after this addition."""
+        """Add `n` atomically, and return the new value.
+
+        Raises:
+            UnknownOutcome: The client could not determine whether the addition was applied.
+        """
         return await self._run(self._flows.add(n))
 
     async def value(self) -> int:
+        """Return the current value, which is 0 before the first addition."""
         return await self._run(self._flows.value())
 
 
 class AsyncQueue:
+    """A distributed FIFO queue of strings, returned by `AsyncClient.queue`."""
+
     def __init__(self, connections: Connections, flows: queue.Queue) -> None:
         self._run = connections.run
         self._flows = flows
 
     async def put(self, value: str) -> None:
+        """Append a value to the queue."""
         await self._run(self._flows.put(value))
 
     async def get(self, wait: float | None = None) -> str:
-        """Takes the oldest value. Waits for one, at most `wait` seconds; then it raises TimeoutError."""
+        """Remove and return the oldest value, waiting if the queue is empty.
+
+        Raises:
+            TimeoutError: No value arrived within `wait` seconds.
+        """
         return await self._run(self._flows.get(wait))

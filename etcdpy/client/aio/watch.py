@@ -33,7 +33,7 @@ class AsyncChanges(Generic[Change_co]):
 
     @property
     def error(self) -> EtcdError | None:
-        """Why the watch doesn't follow the store, or None. It changes while a caller waits for the next change."""
+        """The error that currently interrupts the watch, or None. Updated while you wait for the next change."""
         return self._watching.error
 
     def __aiter__(self) -> Self:
@@ -56,7 +56,10 @@ class AsyncChanges(Generic[Change_co]):
             return await self._connections.run(self._watching.next(), self._closed)
 
     def close(self) -> Done:
-        """Ends the iteration, also one that waits in another task. Other threads may call this."""
+        """Close the watch and stop the iteration, even if it is waiting in another task.
+
+        This method is thread-safe. Awaiting the result is optional.
+        """
         if self._loop is None or self._loop.is_closed() or self._loop is asyncio._get_running_loop():
             self._close()
         else:
@@ -81,7 +84,10 @@ class AsyncChanges(Generic[Change_co]):
 
 
 class AsyncWatch(AsyncChanges[Event | Resync]):
-    """A watch of v2. It begins at the call, in a task."""
+    """An asynchronous iterator of `Event` and `Resync` objects, returned by `AsyncClient.watch`.
+
+    The watch starts in a background task as soon as it is created.
+    """
 
     def __init__(self, connections: Connections, watching: Watching) -> None:
         super().__init__(connections, watching)

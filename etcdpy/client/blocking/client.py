@@ -22,14 +22,25 @@ from etcdpy.client.watching import Watching
 
 
 class Client:
-    """A client of a cluster. Several threads can use it at the same time. Each call has a deadline.
+    """A blocking, thread-safe client for the v2 API.
 
-    `endpoints` are the client URLs of one or more members, in a list or separated by commas. The client learns the
-    other URLs from the cluster, and asks another member if one doesn't answer. Errors are `EtcdError`s (see
-    `errors.py`): `Unavailable` if the request had no effect, and `UnknownOutcome` if a write may have had an effect.
+    The client fails over to another member if one does not respond. A failed request raises an `EtcdError`, such as
+    `Unavailable` if the request had no effect, or `UnknownOutcome` if a write may have been applied.
 
-    With `discover=False`, it uses only the given URLs. `server_name` is the name in the members' certificates, if it is
-    not that in the URLs."""
+    Args:
+        endpoints: The client URLs of one or more members, as a list or a comma-separated string.
+        ca: The PEM file of the CA that signed the members' certificates.
+        cert, key: The PEM files of a client certificate and its private key.
+        username, password: The credentials, if authentication is enabled.
+        timeout: The deadline of each call in seconds, including retries.
+        discover: Learn the other members' URLs from the cluster. If false, use only `endpoints`.
+        server_name: The name to verify in the members' certificates, if it differs from the host in the URLs.
+
+    Example:
+        with Client("http://127.0.0.1:2379") as client:
+            client.set("/config/mode", "fast")
+            print(client.get("/config/mode").value)
+    """
 
     def __init__(
         self,
@@ -53,11 +64,14 @@ class Client:
         self.candidates = self._connections.candidates
         """The keys that `close` removes, also those of other packages."""
         self.users = Users(self.session, self._connections)
+        """Methods to manage users."""
         self.roles = Roles(self.session, self._connections)
+        """Methods to manage roles and their permissions."""
         self.auth = Auth(self.session, self._connections)
+        """Methods to turn authentication on and off."""
 
     def close(self) -> None:
-        """Removes the keys of this client's locks, elections and `lease` blocks, and closes its connections."""
+        """Close the connections, and remove the keys of this client's locks, elections and `lease` blocks."""
         self.session.manager.is_closed = True
         self._connections.close()
 
@@ -70,28 +84,56 @@ class Client:
     # Keys
 
     def get(self, key: str, *, recursive: bool = False, sorted: bool = False, quorum: bool = False) -> Node:
-        """Returns a file or a directory. With `quorum`, the result contains all writes that were acknowledged before.
-        Without it, the result comes from a single member and may be older."""
+        """Read a key or a directory.
+
+        Args:
+            recursive: Include all descendants of a directory, not only its children.
+            sorted: Sort the children by key.
+            quorum: Make the read linearizable. By default, a single member responds, and the result may be stale.
+
+        Raises:
+            KeyNotFound: The key does not exist.
+        """
         return self.run(keys.get(self.session, key, recursive=recursive, sort=sorted, quorum=quorum))
 
     def ls(self, key: str = "/") -> list[Node]:
-        """Returns the nodes of a directory, sorted by key. For a file, returns the file itself."""
+        """List the children of a directory, sorted by key. For a file, the list contains the file itself.
+
+        Raises:
+            KeyNotFound: The key does not exist.
+        """
         return self.run(keys.listing(self.session, key))
 
     def set(self, key: str, value: str, *, ttl: int | None = None) -> Event:
-        """Writes the value, also over an existing one. With `ttl`, the key expires after this number of seconds."""
+        """Write a key, replacing any existing value. With `ttl`, the key expires after that many seconds.
+
+        Raises:
+            NotAFile: The key is a directory.
+        """
         return self.run(keys.put(self.session, key, value, ttl))
 
     def create(self, key: str, value: str, *, ttl: int | None = None) -> Event:
-        """Raises KeyExists if the key already exists."""
+        """Write a key only if it does not exist yet. With `ttl`, the key expires after that many seconds.
+
+        Raises:
+            KeyExists: The key already exists.
+        """
         return self.run(keys.put(self.session, key, value, ttl, prevExist="false"))
 
     def update(self, key: str, value: str, *, ttl: int | None = None) -> Event:
-        """Raises KeyNotFound if the key doesn't exist."""
+        """Replace the value of an existing key. With `ttl`, the key expires after that many seconds.
+
+        Raises:
+            KeyNotFound: The key does not exist.
+        """
         return self.run(keys.put(self.session, key, value, ttl, prevExist="true"))
 
     def create_in_order(self, directory: str, value: str, *, ttl: int | None = None) -> Event:
-        """Creates a key in the directory. Its name comes after all earlier ones in sorted order."""
+        """Create a key in a directory, with a generated name that sorts after all earlier generated names.
+
+        Returns:
+            An event whose `node.key` is the new key.
+        """
         return self.run(keys.post(self.session, directory, value, ttl))
 
     def compare_and_swap(
@@ -103,85 +145,132 @@ class Client:
         previous_index: int | None = None,
         ttl: int | None = None,
     ) -> Event:
-        """Writes the value if the key still has the given value and index. Otherwise, raises CompareFailed."""
+        """Write a key only if its value, its `modified_index`, or both are as expected.
+
+        Raises:
+            CompareFailed: The value or index differs.
+            KeyNotFound: The key does not exist.
+            ValueError: Neither condition was given, or `previous_value` is empty.
+        """
         return self.run(keys.put(self.session, key, value, ttl, **keys.condition(previous_value, previous_index)))
 
     def compare_and_delete(
         self, key: str, *, previous_value: str | None = None, previous_index: int | None = None
     ) -> Event:
-        """Deletes the key if it still has the given value and index. Otherwise, raises CompareFailed."""
+        """Delete a key only if its value, its `modified_index`, or both are as expected.
+
+        Raises:
+            CompareFailed: The value or index differs.
+            KeyNotFound: The key does not exist.
+            ValueError: Neither condition was given, or `previous_value` is empty.
+        """
         return self.run(keys.delete(self.session, key, **keys.condition(previous_value, previous_index)))
 
     def delete(self, key: str, *, recursive: bool = False, dir: bool = False) -> Event:
-        """Deletes a file. With `dir`, it also deletes an empty directory, and with `recursive` any directory."""
+        """Delete a key or a directory.
+
+        Args:
+            recursive: Allow deleting a directory with all its contents.
+            dir: Allow deleting an empty directory.
+
+        Raises:
+            KeyNotFound: The key does not exist.
+            NotAFile: The key is a directory, and neither option is set.
+            DirectoryNotEmpty: The directory is not empty, and only `dir` is set.
+        """
         return self.run(keys.delete(self.session, key, **keys.flags(recursive=recursive, dir=dir)))
 
     def mkdir(self, key: str, *, ttl: int | None = None) -> Event:
-        """Raises KeyExists if the key already exists."""
+        """Create a directory and any missing parents. With `ttl`, the directory expires after that many seconds.
+
+        Raises:
+            KeyExists: The key already exists.
+        """
         return self.run(keys.make_directory(self.session, key, ttl))
 
     def refresh(self, key: str, ttl: int) -> Event:
-        """Gives the key a new TTL. Watches get no event for this."""
+        """Reset a key's TTL to `ttl` seconds, without changing its value or notifying watches.
+
+        Raises:
+            KeyNotFound: The key does not exist.
+        """
         return self.run(keys.refresh(self.session, key, ttl))
 
     def watch(
         self, key: str, *, recursive: bool = False, after: int | None = None, timeout: float | None = None
     ) -> Watch[Event | Resync]:
-        """Returns all changes of the key in order, from now on or after an index. The watch survives lost connections
-        and restarts of members. See `Resync` for very long interruptions.
+        """Watch a key or directory, and iterate over its changes in order.
 
-        With `timeout`, a wait for the next change raises TimeoutError after this number of seconds. The watch stays
-        usable, and misses nothing."""
+        The watch resumes after lost connections and member restarts. It yields an `Event` for each change, or a
+        `Resync` if the changes that it missed are no longer available.
+
+        Args:
+            recursive: Also watch all keys under the directory.
+            after: Report the changes after this index, instead of only new changes.
+            timeout: Raise `TimeoutError` after waiting this many seconds for a change. The watch remains usable and
+                misses nothing.
+        """
         return Watch(self._connections, Watching(self.session, key, recursive=recursive, after=after, timeout=timeout))
 
     # The cluster
 
     def members(self) -> list[Member]:
+        """List the members of the cluster."""
         return self.run(cluster.members(self.session))
 
     def leader(self) -> Member:
+        """Return the member that is the current Raft leader. Raises `Unavailable` if there is no leader."""
         return self.run(cluster.leader(self.session))
 
     def health(self) -> bool:
-        """Returns whether the cluster answers a quorum read."""
+        """Return whether the cluster can serve a quorum read."""
         return self.run(cluster.is_healthy(self.session))
 
     def version(self) -> str:
-        """Returns the version of the etcd API that the server supports."""
+        """Return the etcd API version that the server supports."""
         return self.run(cluster.version(self.session))
 
     # Recipes
 
     def lock(self, path: str, *, ttl: int, wait: float | None = None) -> HeldLock:
-        """Only one client at a time is inside `with client.lock(…) as lock:`.
+        """Return a distributed lock. Acquire it with a `with` block or `acquire`.
 
-        The holder has an entry with a TTL on the server, and the client refreshes it. If the client is paused or
-        disconnected for longer than `ttl`, the entry expires and another client gets the lock. From then on,
-        `lock.held` is false for the first client, and its block ends with LeaseLost. To protect work from an outdated
-        holder, send `lock.token` with it. This number increases with every holder, so the receiver can refuse an old
-        one. While members are paused or restarted, the holder keeps the lock if one refresh in each `ttl` succeeds.
-        While there is no leader, nothing expires."""
+        The holder keeps the lock as long as one renewal per `ttl` succeeds, and nothing expires while the cluster has
+        no leader. If the client is paused or disconnected for longer, another client can acquire the lock: `held`
+        becomes false, and leaving the block raises `LeaseLost`. To fence off a stale holder, send the lock's `token` to
+        other systems, which should reject older tokens.
+
+        Args:
+            ttl: The number of seconds after which the lock expires if the client stops renewing it.
+            wait: Raise `TimeoutError` if the lock is not free within this many seconds. None waits indefinitely.
+        """
         return HeldLock(self._connections, partial(Lock, self.session, path, default_name(), ttl, wait))
 
     def election(self, path: str, name: str, *, ttl: int, wait: float | None = None) -> HeldLock:
-        """Like `lock`, for the election of a leader with a name. The value of the first entry below `path` begins with
-        this name. Pauses have the same effects as with `lock`."""
+        """Return a lock for leader election, with `name` as the candidate's name.
+
+        The value of the first key under `path` starts with the winner's name. Otherwise, it behaves like `lock`.
+        """
         return HeldLock(self._connections, partial(Lock, self.session, path, name, ttl, wait))
 
     def lease(self, key: str, value: str, *, ttl: int) -> Held[Lease]:
-        """The key has exactly this value inside the `with` block, and is removed at its end.
+        """Return a context manager that writes a key, keeps it alive, and deletes it on exit.
 
-        If the client fails, the key expires after `ttl` seconds. If the client is paused or disconnected for longer
-        than that, the key expires, too. Then `held` is false, and the block ends with LeaseLost. While there is no
-        leader, nothing expires."""
+        The key expires if the client crashes, or is paused or disconnected for longer than `ttl` seconds. Then `held`
+        becomes false, and leaving the block raises `LeaseLost`. Nothing expires while the cluster has no leader.
+        """
         return Held(self._connections, partial(Lease, self.session, key, value, ttl))
 
     def counter(self, path: str) -> Counter:
-        """A number to which many clients can add. Each addition counts exactly once, also while members or other
-        clients are paused. If the result of an addition can't be found out, it raises UnknownOutcome."""
+        """Return the distributed counter stored at `path`.
+
+        Each addition is applied exactly once, even while members or other clients are paused.
+        """
         return Counter(self._connections, counter.Counter(self.session, path))
 
     def queue(self, path: str) -> Queue:
-        """Each value in the queue is taken exactly once. A taken value is gone, even if the client fails before it has
-        processed the value."""
+        """Return the distributed FIFO queue stored under `path`.
+
+        Each value is taken exactly once. A value is not redelivered if its consumer crashes before processing it.
+        """
         return Queue(self._connections, queue.Queue(self.session, path))

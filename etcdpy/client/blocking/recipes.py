@@ -30,8 +30,11 @@ class _Thread:
 
 
 class Held(BaseHeld[Kept]):
-    """A context manager. The client holds the key inside its block. It can be used again, and threads can share it:
-    only one at a time is inside. A child that is forked inside the block doesn't hold the key, and leaves it alone."""
+    """A context manager that holds a key and renews it until the block exits.
+
+    It is reusable, and threads can share it: only one at a time enters the block. A child process forked inside the
+    block neither holds nor removes the key.
+    """
 
     def __init__(self, connections: Connections, make: Callable[[], Kept]) -> None:
         super().__init__(make)
@@ -56,7 +59,11 @@ class Held(BaseHeld[Kept]):
                 raise
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Returns True as soon as `held` is false, and False after the timeout. True is final, as with `held`."""
+        """Wait until the lock or lease is lost.
+
+        Returns:
+            True as soon as `held` is false, which is final. False if it is still held after `timeout` seconds.
+        """
         deadline = now() + seconds_of("timeout", timeout)
         keeping, ended = self._keeping, self._ended
         while self._keeping is keeping and self.held:
@@ -126,9 +133,19 @@ class Acquirable(Held[Kept]):
     """The methods of `threading.Lock`, for code that can't use one block."""
 
     def acquire(self, blocking: bool = True, timeout: float | None = -1) -> bool:
-        """Returns True with the lock. Returns False if it is not free within `timeout` seconds, or at once with
-        `blocking=False`. Without these, it waits as `with` does, and raises TimeoutError after the lock's `wait`.
-        After a loss, it acquires the lock again, with no need for `release`."""
+        """Acquire the lock. A lost lock can be acquired again without calling `release`.
+
+        Args:
+            blocking: If false, do not wait for another holder.
+            timeout: The maximum wait in seconds. By default, the lock's `wait` applies.
+
+        Returns:
+            True if the lock was acquired. False if it was not free within `timeout`, or immediately with
+            `blocking=False`.
+
+        Raises:
+            TimeoutError: Neither argument was given, and the lock's `wait` has elapsed.
+        """
         seconds = acquire_seconds(blocking, timeout)
         try:
             self._acquire(seconds)
@@ -139,43 +156,69 @@ class Acquirable(Held[Kept]):
         return True
 
     def release(self) -> None:
-        """Any thread may call it. Raises RuntimeError unless the lock was acquired, and LeaseLost if it was lost."""
+        """Release the lock. Any thread may call this.
+
+        Raises:
+            RuntimeError: The lock is not acquired.
+            LeaseLost: The lock was lost before the release.
+        """
         if not self._release(self._caller()):
             raise RuntimeError(f"{self._keeping.key} can't be released, because it is not acquired")
 
     def locked(self) -> bool:
-        """Whether this object was acquired, and not yet released. Only `held` tells that the lock isn't lost."""
+        """Return whether this object has been acquired and not yet released. Use `held` to detect a lost lock."""
         return self._holding.is_acquired
 
 
 class HeldLock(Acquirable[Lock]):
+    """A distributed lock, returned by `Client.lock` and `Client.election`.
+
+    Example:
+        with client.lock("/locks/report", ttl=10) as lock:
+            print(lock.token)
+    """
+
     @property
     def token(self) -> int:
-        """A number that is larger than those of all earlier holders."""
+        """The fencing token: a number larger than the token of any earlier holder."""
         return self._keeping.token
 
 
 class Counter:
+    """A distributed counter, returned by `Client.counter`."""
+
     def __init__(self, connections: Connections, flows: counter.Counter) -> None:
         self._run = connections.run
         self._flows = flows
 
     def add(self, n: int = 1) -> int:
-        """Returns the sum after this addition."""
+        """Add `n` atomically, and return the new value.
+
+        Raises:
+            UnknownOutcome: The client could not determine whether the addition was applied.
+        """
         return self._run(self._flows.add(n))
 
     def value(self) -> int:
+        """Return the current value, which is 0 before the first addition."""
         return self._run(self._flows.value())
 
 
 class Queue:
+    """A distributed FIFO queue of strings, returned by `Client.queue`."""
+
     def __init__(self, connections: Connections, flows: queue.Queue) -> None:
         self._run = connections.run
         self._flows = flows
 
     def put(self, value: str) -> None:
+        """Append a value to the queue."""
         self._run(self._flows.put(value))
 
     def get(self, wait: float | None = None) -> str:
-        """Takes the oldest value. Waits for one, at most `wait` seconds; then it raises TimeoutError."""
+        """Remove and return the oldest value, waiting if the queue is empty.
+
+        Raises:
+            TimeoutError: No value arrived within `wait` seconds.
+        """
         return self._run(self._flows.get(wait))

@@ -12,8 +12,10 @@ from etcdpy.client.signals import is_from_signal_handler
 
 
 class Watch(Generic[Change_co]):
-    """`for event in client.watch(…)`. The iteration ends when any thread closes the watch. It is also a context
-    manager."""
+    """An iterator of `Event` and `Resync` objects, returned by `Client.watch`.
+
+    The iteration stops when any thread closes the watch. Leaving its `with` block also closes it.
+    """
 
     def __init__(self, connections: Connections, watching: WatchFlows[Change_co]) -> None:
         self._closed = threading.Event()
@@ -24,7 +26,7 @@ class Watch(Generic[Change_co]):
 
     @property
     def error(self) -> EtcdError | None:
-        """Why the watch doesn't follow the store, or None. It changes while a caller waits for the next change."""
+        """The error that currently interrupts the watch, or None. Updated while you wait for the next change."""
         return self._watching.error
 
     def __iter__(self) -> Self:
@@ -47,7 +49,7 @@ class Watch(Generic[Change_co]):
                     self._watching.close()
 
     def close(self) -> None:
-        """Ends the iteration, also one that waits in another thread."""
+        """Close the watch and stop the iteration, even if it is waiting in another thread."""
         self._closed.set()
         stream = self._watching.stream
         if isinstance(stream, BlockingSource):

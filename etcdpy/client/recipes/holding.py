@@ -208,8 +208,11 @@ class BaseHeld(Generic[Kept]):
 
     @property
     def held(self) -> bool:
-        """False as soon as another client may hold it. That answer is final: the client stops renewing the key, and
-        removes it."""
+        """Whether this client still holds the lock or lease.
+
+        It is false as soon as another client could hold it. That result is final: the client stops renewing the key and
+        removes it.
+        """
         return self._holding.look(self._caller())
 
     @abstractmethod

@@ -22,6 +22,7 @@ from etcdpy.client.v3.values import Data, Event, Item, Resync, key_range
 from etcdpy.client.v3.watching import Batch, Following
 
 OnChange: TypeAlias = Callable[[Event | Resync], object]
+"""A callback that receives each change after a cache has applied it."""
 
 REFUSED_SECONDS: Final = 1.0
 """The backoff after a refusal. The user may get the permission back."""
@@ -114,14 +115,14 @@ class BaseCache(Mapping[str, Item]):
 
     @property
     def revision(self) -> int:
-        """The cache has all changes up to this revision."""
+        """The revision up to which the cache has applied all changes."""
         with suppress(EtcdError):
             self._require_open()
         return self._revision
 
     @property
     def error(self) -> EtcdError | None:
-        """None while the cache follows the store."""
+        """The error that currently prevents updates, or None while the cache is following the store."""
         try:
             self._require_open()
         except EtcdError as error:
@@ -143,12 +144,15 @@ class BaseCache(Mapping[str, Item]):
         return iter(self._copy())
 
     def keys(self) -> KeysView[str]:
+        """Return a sorted copy of the keys, all from the same revision."""
         return self._copy().keys()
 
     def values(self) -> ValuesView[Item]:
+        """Return a copy of the items, sorted by key and all from the same revision."""
         return self._copy().values()
 
     def items(self) -> ItemsView[str, Item]:
+        """Return a sorted copy of the `(key, item)` pairs, all from the same revision."""
         return self._copy().items()
 
     def _copy(self) -> dict[str, Item]:

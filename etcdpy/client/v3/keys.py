@@ -18,6 +18,7 @@ from etcdpy.client.v3.transactions import Delete, Key, Put, transact
 from etcdpy.client.v3.values import Data, Item, Items, LeaseOrId, key_range, read_item, revision_of, validate_number
 
 Modifier: TypeAlias = Callable[[Item | None], Data | None]
+"""A function for `modify` that maps the current item to the new value. None stands for an absent key."""
 
 LONGEST_BACKOFF_SECONDS: Final = 0.05
 """Between the attempts of `modify`."""

@@ -15,7 +15,7 @@ from etcdpy.client.v3.session import Request, Session, has_writes
 from etcdpy.client.v3.values import Data, Item, Items, LeaseOrId, key_range, lease_id, read_item, revision_of
 
 OperationResult: TypeAlias = Item | Items | int | None
-"""`Get` gives an `Item` or None, and with `prefix` `Items`. `Put` and `Delete` give an `int` or a `bool`."""
+"""The result of one operation in a transaction. See `Get`, `Put` and `Delete`."""
 
 _TARGETS: Final = {
     "value": "VALUE",
@@ -28,7 +28,7 @@ _TARGETS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """A condition for `when`, such as `Key("/a").version == 0`."""
+    """A condition for a transaction's `when`, such as `Key("/a").version == 0`."""
 
     fields: Fields
 
@@ -66,20 +66,33 @@ class Attribute:
 
 
 class Key:
-    """Its attributes can be compared with `==`, `!=`, `<` and `>`. For a missing key, the numbers are 0, and each
-    comparison of the value fails."""
+    """A reference to a key, used to build the comparisons of a transaction.
+
+    Compare its attributes with `==`, `!=`, `<` or `>`. If the key does not exist, the numeric attributes are 0, and
+    every comparison of `value` is false.
+
+    Example:
+        when = [Key("/owner").version == 0]
+        result = client.transaction(when, then=[Put("/owner", "a")], otherwise=[Get("/owner")])
+        print(result.succeeded)
+    """
 
     def __init__(self, key: Data) -> None:
         name = to_bytes("key", key)
         self.value = Attribute(name, "value")
+        """The key's value."""
         self.version = Attribute(name, "version")
+        """The number of writes to the key, including its creation."""
         self.create_revision = Attribute(name, "create_revision")
+        """The revision that created the key."""
         self.mod_revision = Attribute(name, "mod_revision")
+        """The revision that last modified the key."""
         self.lease = Attribute(name, "lease")
+        """The ID of the key's lease."""
 
 
 class Operation(ABC):
-    """A `Put`, a `Get` or a `Delete`."""
+    """The base class of the transaction operations `Put`, `Get` and `Delete`."""
 
     kind: str
     fields: Fields
@@ -89,7 +102,7 @@ class Operation(ABC):
 
 
 class Put(Operation):
-    """Its result is the revision."""
+    """A transaction operation that writes a key. Its result is the revision of the write."""
 
     kind = "put"
 
@@ -103,7 +116,10 @@ class Put(Operation):
 
 
 class Get(Operation):
-    """Its result is an `Item` or None, and with `prefix` all `Items`."""
+    """A transaction operation that reads a key or a prefix.
+
+    Its result is an `Item`, or None if the key does not exist. With `prefix=True`, the result is `Items`.
+    """
 
     kind = "range"
 
@@ -116,7 +132,11 @@ class Get(Operation):
 
 
 class Delete(Operation):
-    """Its result is whether the key existed, and with `prefix` the number of deleted keys."""
+    """A transaction operation that deletes a key or a prefix.
+
+    Its result is whether the key existed or, with `prefix=True`, the number of deleted keys. An empty prefix raises
+    `ValueError`.
+    """
 
     kind = "delete_range"
 
@@ -132,11 +152,14 @@ class Delete(Operation):
 
 @dataclass(frozen=True, slots=True)
 class TransactionResult:
-    """`results` has one entry for each operation that has run."""
+    """The outcome of a transaction. It is truthy if `succeeded` is true."""
 
     succeeded: bool
+    """Whether all comparisons were true."""
     revision: int
+    """The store's revision after the transaction."""
     results: list[OperationResult]
+    """One result for each operation that ran, in order."""
 
     def __bool__(self) -> bool:
         return self.succeeded

@@ -19,50 +19,68 @@ class HasId(Protocol):
 
 
 LeaseOrId: TypeAlias = HasId | int | None
+"""A lease object, a lease ID, or None for no lease."""
 
 
 class Item(NamedTuple):
-    """A key with its value. Bytes that are no UTF-8 become surrogates in `key` and `text`, which can be passed back."""
+    """A key with its value and metadata.
+
+    In `key` and `text`, bytes that are not valid UTF-8 become surrogate escapes, which the client accepts as input.
+    """
 
     key: str
+    """The key, without the client's namespace."""
     value: bytes
+    """The raw value."""
     create_revision: int
+    """The revision that created the key."""
     mod_revision: int
+    """The revision that last modified the key."""
     version: int
+    """The number of writes to the key, including its creation."""
     lease: int
+    """The ID of the key's lease, or 0."""
 
     @property
     def text(self) -> str:
+        """The value decoded as UTF-8."""
         return self.value.decode("utf-8", "surrogateescape")
 
 
 class Items(list[Item]):
-    """The keys at one `revision`. `watch(…, after=items.revision)` gets all later changes."""
+    """A list of items that were read at the same revision."""
 
     def __init__(self, items: Iterable[Item] = (), revision: int = 0) -> None:
         super().__init__(items)
         self.revision = revision
+        """The revision that was read. Pass it to `watch` as `after` to receive all later changes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One change. The `item` of a deletion has only `key` and `mod_revision`."""
+    """A change to one key, reported by a watch."""
 
     action: Literal["put", "delete"]
+    """Whether the key was written or deleted."""
     item: Item
+    """The key after the change. For a deletion, only `key` and `mod_revision` are set."""
     previous: Item | None = None
+    """The key before the change, if it existed and the watch uses `previous=True`."""
 
     @property
     def revision(self) -> int:
+        """The revision of the change."""
         return self.item.mod_revision
 
 
 @dataclass(frozen=True, slots=True)
 class Resync:
-    """A watch has missed changes. `items` are the watched keys at `revision`, and the watch goes on after it."""
+    """A notice that a watch has missed changes. Replace your copy of the keys with `items`."""
 
     items: Items
+    """All watched keys as of `revision`."""
     revision: int
+    """The revision after which the watch continues."""
 
 
 def read_item(fields: Fields) -> Item:

@@ -23,15 +23,15 @@ from etcdpy.client.values import Member
 
 
 class AsyncClient:
-    """A client of a cluster's v3 API, with the methods, arguments and results of `Client`. Several tasks can use it at
-    the same time. Each call has a deadline.
+    """An asyncio client for the v3 API, which tasks can share.
 
-    `endpoints` are the client URLs of one or more members, in a list or separated by commas. The client learns the
-    other URLs from the cluster, and asks another member if one doesn't answer. Errors are `EtcdError`s: `Unavailable`
-    if the request had no effect, and `UnknownOutcome` if a write may have had an effect.
+    The arguments, methods and errors are the same as for `Client`.
 
-    With `discover=False`, it uses only the given URLs. `server_name` is the name in the members' certificates, if it is
-    not that in the URLs. `namespace` is put before all keys, and is hidden in results."""
+    Example:
+        async with AsyncClient("http://127.0.0.1:2379") as client:
+            await client.put("/config/mode", "fast")
+            print((await client.get("/config/mode")).text)
+    """
 
     def __init__(
         self,
@@ -56,9 +56,10 @@ class AsyncClient:
         self.candidates = self._connections.candidates
         """The keys that `close` removes, also those of other packages."""
         self.leases = AsyncLeases(self.session, self._connections)
+        """Methods to grant, renew and revoke leases manually."""
 
     async def close(self) -> None:
-        """Removes the keys of this client's locks, elections and `lease` blocks, and closes its connections."""
+        """Close the connections, and remove the keys of this client's locks, elections and `lease` blocks."""
         self.session.manager.is_closed = True
         await self._connections.close()
 
@@ -71,7 +72,15 @@ class AsyncClient:
     # Keys
 
     async def get(self, key: Data, *, revision: int | None = None, quorum: bool = True) -> Item | None:
-        """Returns None without the key. With `quorum=False`, the read is serializable: it may be stale."""
+        """Read one key. Returns None if the key does not exist.
+
+        Args:
+            revision: Read as of this revision instead of the latest.
+            quorum: If false, the read is serializable instead of linearizable, and may be stale.
+
+        Raises:
+            HistoryCleared: `revision` has been compacted.
+        """
         return await self.run(keys.get(self.session, key, revision, quorum))
 
     async def get_prefix(
@@ -83,7 +92,20 @@ class AsyncClient:
         revision: int | None = None,
         quorum: bool = True,
     ) -> Items:
-        """Returns a list in the order of the keys, with the attribute `revision`."""
+        """Read all keys that start with a prefix.
+
+        Args:
+            limit: Return at most this many keys.
+            keys_only: Omit the values.
+            revision: Read as of this revision instead of the latest.
+            quorum: If false, the read is serializable instead of linearizable, and may be stale.
+
+        Returns:
+            A list of items sorted by key. Its `revision` attribute is the revision that was read.
+
+        Raises:
+            HistoryCleared: `revision` has been compacted.
+        """
         return await self.run(
             keys.get_all(self.session, key_range(prefix, prefix=True), limit, keys_only, revision, quorum)
         )
@@ -98,14 +120,25 @@ class AsyncClient:
         revision: int | None = None,
         quorum: bool = True,
     ) -> Items:
-        """Like `get_prefix`, for the keys from `start` up to `end`, which is excluded. An empty `end` means none."""
+        """Read the keys from `start` up to, but not including, `end`.
+
+        An empty `end` means no upper bound. The other arguments and the result are the same as for `get_prefix`.
+        """
         return await self.run(keys.get_all(self.session, between(start, end), limit, keys_only, revision, quorum))
 
     def scan(
         self, prefix: Data, *, page: int = 1000, start: Data | None = None, keys_only: bool = False
     ) -> AsyncIterator[Item]:
-        """Yields the keys of one revision from `start` on. It reads `page` keys at a time, and raises HistoryCleared if
-        a compaction overtakes it."""
+        """Iterate over the keys under a prefix, fetching them page by page from a single revision.
+
+        Args:
+            page: The number of keys per request.
+            start: Skip the keys that sort before this key.
+            keys_only: Omit the values.
+
+        Raises:
+            HistoryCleared: The revision was compacted during the scan.
+        """
         return self._pages(keys.Scan(self.session, key_range(prefix, prefix=True), page, start, keys_only))
 
     async def _pages(self, scan: keys.Scan) -> AsyncIterator[Item]:
@@ -114,35 +147,72 @@ class AsyncClient:
                 yield item
 
     async def count(self, prefix: Data) -> int:
+        """Count the keys that start with a prefix, without fetching them."""
         return await self.run(keys.count(self.session, prefix))
 
     async def put(self, key: Data, value: Data, *, lease: LeaseOrId = None, ttl: int | None = None) -> int:
-        """Returns the revision. With `ttl`, the key gets a lease of its own that nobody renews."""
+        """Write a key, replacing any existing value. Returns the revision of the write.
+
+        Args:
+            lease: Attach the key to this lease. The key is deleted when the lease expires or is revoked.
+            ttl: Attach the key to a new lease of this many seconds, which is not renewed.
+
+        Raises:
+            LeaseLost: The lease does not exist.
+            ValueError: Both `lease` and `ttl` were given.
+        """
         return await self.run(keys.put(self.session, key, value, lease, ttl))
 
     async def create(self, key: Data, value: Data, *, lease: LeaseOrId = None, ttl: int | None = None) -> int:
-        """Like `put`, but raises KeyExists if the key exists."""
+        """Write a key only if it does not exist yet. Returns the revision of the write.
+
+        The arguments are the same as for `put`.
+
+        Raises:
+            KeyExists: The key already exists.
+        """
         return await self.run(keys.create(self.session, key, value, lease, ttl))
 
     async def delete(self, key: Data) -> bool:
-        """Returns whether the key existed."""
+        """Delete one key. Returns whether the key existed."""
         return bool(await self.run(keys.delete(self.session, key, prefix=False)))
 
     async def delete_prefix(self, prefix: Data) -> int:
-        """Returns the number of deleted keys. Raises ValueError for an empty prefix."""
+        """Delete all keys that start with a prefix. Returns the number of deleted keys.
+
+        Raises:
+            ValueError: The prefix is empty.
+        """
         return await self.run(keys.delete(self.session, prefix, prefix=True))
 
     async def transaction(
         self, when: Iterable[Comparison] = (), then: Iterable[Operation] = (), otherwise: Iterable[Operation] = ()
     ) -> TransactionResult:
-        """Atomically runs `then` if all comparisons are true, and else `otherwise`."""
+        """Evaluate comparisons and run one of two lists of operations, atomically.
+
+        Args:
+            when: Comparisons built from `Key`, such as `Key("/a").version == 0`.
+            then: The `Put`, `Get` and `Delete` operations to run if all comparisons are true.
+            otherwise: The operations to run if any comparison is false.
+
+        Returns:
+            A result that is truthy if all comparisons were true.
+        """
         return await self.run(transact(self.session, when, then, otherwise))
 
     async def modify(self, key: Data, function: keys.Modifier) -> Item | None:
-        """Replaces the value by `function(item)`, and returns the new item. In both, None is a missing key.
+        """Update a key with an atomic read-modify-write. The key keeps its lease.
 
-        If another client changes the key meanwhile, the function is called again. After `timeout`, this raises
-        CompareFailed. The key keeps its lease."""
+        Args:
+            function: Receives the current item, or None if the key does not exist. Returns the new value, or None to
+                delete the key. It is called again if another client changes the key in the meantime.
+
+        Returns:
+            The new item, or None if `function` returned None.
+
+        Raises:
+            CompareFailed: Conflicts continued for longer than the client's `timeout`.
+        """
         return await self.run(keys.modify(self.session, key, function))
 
     # Watches
@@ -156,71 +226,102 @@ class AsyncClient:
         previous: bool = False,
         timeout: float | None = None,
     ) -> AsyncWatch:
-        """Returns all changes in order: after a revision, or from `async with` on, or else from the first step on. The
-        watch waits out any outage. If a compaction has removed changes that it needs, it yields a `Resync`.
+        """Watch a key or prefix, and iterate over its changes in order.
 
-        With `timeout`, a wait for the next change raises TimeoutError after this number of seconds. The watch stays
-        usable, and misses nothing."""
+        The watch starts at `async with`, or otherwise at the first iteration, and resumes after any outage. It yields
+        an `Event` for each change, or a `Resync` if a compaction has removed changes that it has not seen.
+
+        Args:
+            prefix: Watch all keys that start with `key`. An empty `key` always watches all keys.
+            after: Report the changes after this revision, instead of only new changes.
+            previous: Include the item before each change as `Event.previous`.
+            timeout: Raise `TimeoutError` after waiting this many seconds for a change. The watch remains usable and
+                misses nothing.
+        """
         watched = key_range(key, prefix=prefix or key in ("", b""))
         return AsyncWatch(self._connections, Watching(self.session, watched, after, previous, timeout))
 
     def cache(self, prefix: Data, *, on_change: OnChange | None = None) -> AsyncCache:
-        """Inside its `async with` block, a read-only mapping of the keys below the prefix. A watch updates it.
+        """Return a context manager that mirrors a prefix in a read-only mapping, kept current by a watch.
 
-        `on_change` gets each `Event` and `Resync` after the cache has applied it. It may be a coroutine function."""
+        Args:
+            on_change: Called with each `Event` or `Resync` after the cache has applied it. It may be a coroutine
+                function.
+        """
         return AsyncCache(self.session, self._connections, prefix, on_change)
 
     # Leases, locks and elections
 
     def lease(self, ttl: int = 15) -> AsyncHeldLease:
-        """A lease that is renewed inside its `async with` block, and revoked at the end.
+        """Return a context manager that grants a lease, keeps it alive, and revokes it on exit.
 
-        If the client is paused or disconnected for longer than `ttl`, the lease expires. Then `held` is false, and the
-        block ends with LeaseLost."""
+        If the client is paused or disconnected for longer than `ttl` seconds, the lease expires: `held` becomes false,
+        and leaving the block raises `LeaseLost`.
+        """
         return AsyncHeldLease(self._connections, partial(Lease, self.session, ttl))
 
     def lock(self, path: Data, *, ttl: int = 15, wait: float | None = None) -> AsyncHeldLock:
-        """Only one client at a time is inside its `async with` block. Raises TimeoutError after `wait` seconds.
+        """Return a distributed lock. Acquire it with an `async with` block or `acquire`.
 
-        The lock can be lost like a lease. To protect work from an outdated holder, put `guard` into transactions, and
-        send `token` to other systems."""
+        The lock can be lost in the same way as a lease. To fence off a stale holder, add the lock's `guard` to
+        transactions, and send its `token` to other systems.
+
+        Args:
+            ttl: The number of seconds after which the lock expires if the client stops renewing it.
+            wait: Raise `TimeoutError` if the lock is not free within this many seconds. None waits indefinitely.
+        """
         return AsyncHeldLock(self._connections, partial(locks.Lock, self.session, path, b"", ttl, wait))
 
     def election(self, path: Data, value: Data, *, ttl: int = 15, wait: float | None = None) -> AsyncHeldLock:
-        """A lock with a value, which `holder` shows to all clients."""
+        """Return a lock for leader election. Other clients can read the winner's `value` with `holder`.
+
+        `ttl` and `wait` are the same as for `lock`.
+        """
         return AsyncHeldLock(self._connections, partial(locks.Lock, self.session, path, value, ttl, wait))
 
     async def holder(self, path: Data) -> Item | None:
-        """Returns the key of the client that holds this lock or election."""
+        """Return the key and value of the current holder of a lock or election, or None if there is no holder."""
         return await self.run(locks.holder(self.session, path))
 
     # The cluster
 
     async def members(self) -> list[Member]:
+        """List the members of the cluster."""
         return await self.run(cluster.members(self.session))
 
     async def leader(self) -> Member:
+        """Return the member that is the current Raft leader. Raises `Unavailable` if there is no leader."""
         return await self.run(cluster.leader(self.session))
 
     async def health(self) -> bool:
-        """Returns whether the cluster answers a quorum read."""
+        """Return whether the cluster can serve a quorum read."""
         return await self.run(cluster.is_healthy(self.session))
 
     async def version(self) -> str:
-        """Returns the version of the etcd API that the server supports."""
+        """Return the etcd API version that the server supports."""
         return await self.run(cluster.version(self.session))
 
     async def compact(self, revision: int) -> None:
-        """Removes the history before this revision."""
+        """Discard the history before a revision. Reading an earlier revision then raises `HistoryCleared`."""
         await self.run(cluster.compact(self.session, revision))
 
     async def snapshot(self, path: str | os.PathLike[str]) -> None:
-        """Saves a snapshot. The file appears only if it is complete, and its SHA-256 is right."""
+        """Download a snapshot of the store to a file.
+
+        The file appears only after the download is complete and its SHA-256 checksum has been verified.
+        """
         with Download(path) as download:
             await self.run(download.fetch(self.session))
             await asyncio.to_thread(download.finish)
 
     async def call(self, method: str, /, **fields: Any) -> dict[str, Any]:
-        """Calls any unary method, such as `Auth.UserAdd`, with the field names of etcd's reference. In the response,
-        enums are numbers, and fields with their default value are missing."""
+        """Call any unary gRPC method of the v3 API.
+
+        Args:
+            method: The service and method, such as `Auth.UserAdd`.
+            fields: The request fields, named as in etcd's API reference.
+
+        Returns:
+            The response fields. Enums are integers, and fields with default values are omitted.
+        """
         return await self.run(cluster.call(self.session, method, fields))

@@ -27,60 +27,86 @@ Kept = TypeVar("Kept", bound=leases.Lease)
 
 
 class AsyncLeases:
-    """Leases that the caller renews."""
+    """Manual lease management, available as `client.leases`. For automatic renewal, use `client.lease()`."""
 
     def __init__(self, session: Session, connections: Connections) -> None:
         self._session = session
         self._run = connections.run
 
     async def grant(self, ttl: int) -> int:
-        """Returns the id."""
+        """Create a lease that expires after `ttl` seconds unless it is renewed. Returns the lease ID."""
         return await self._run(leases.grant(self._session, ttl))
 
     async def renew(self, id: LeaseOrId) -> int | None:
-        """Returns the new TTL, or None if the lease is gone."""
+        """Renew a lease once. Returns the new TTL in seconds, or None if the lease no longer exists."""
         return await self._run(leases.renew(self._session, id))
 
     async def time_to_live(self, id: LeaseOrId) -> int | None:
-        """Returns the remaining seconds, or None if the lease is gone."""
+        """Return the seconds until a lease expires, or None if the lease no longer exists."""
         return await self._run(leases.time_to_live(self._session, id))
 
     async def revoke(self, id: LeaseOrId) -> None:
-        """Deletes the lease and its keys. Raises LeaseLost if it is gone."""
+        """Revoke a lease and delete its keys. Raises `LeaseLost` if the lease no longer exists."""
         await self._run(leases.revoke(self._session, id))
 
 
 class _Leased(AsyncHeld[Kept]):
     @property
     def id(self) -> int:
+        """The lease ID."""
         return self._keeping.id
 
 
 class AsyncHeldLease(_Leased[leases.Lease]):
-    """The result of `AsyncClient.lease`."""
+    """A lease that is kept alive inside its block, returned by `AsyncClient.lease`.
+
+    Example:
+        async with client.lease(ttl=10) as lease:
+            await client.put("/workers/a", "ready", lease=lease)
+    """
 
 
 class AsyncHeldLock(_Leased[Lock], AsyncAcquirable[Lock]):
+    """A distributed lock, returned by `AsyncClient.lock` and `AsyncClient.election`.
+
+    Example:
+        async with client.lock("/locks/report") as lock:
+            await client.transaction(when=[lock.guard], then=[Put("/report", "done")])
+    """
+
     @property
     def key(self) -> str:
+        """The key that represents this client's claim on the lock."""
         return self._keeping.key
 
     @property
     def token(self) -> int:
-        """The fencing token: a number that is larger than those of all earlier holders."""
+        """The fencing token: a number larger than the token of any earlier holder."""
         return self._keeping.token
 
     @property
     def guard(self) -> Comparison:
-        """For `when`: it is true only while this client has the lock."""
+        """A comparison for a transaction's `when` that is true only while this client holds the lock."""
         return self._keeping.guard
 
 
 class AsyncWatch(AsyncChanges[Event | Resync]):
-    """The result of `AsyncClient.watch`."""
+    """An asynchronous iterator of `Event` and `Resync` objects, returned by `AsyncClient.watch`."""
 
 
 class AsyncCache(BaseCache):
+    """A read-only, in-memory mapping from key to `Item`, returned by `AsyncClient.cache`.
+
+    The cache keeps serving reads while the cluster is unreachable. Outside its block, reads raise `ClientClosed`. Reads
+    are synchronous; only `wait_for` is a coroutine.
+
+    Example:
+        async with client.cache("/config/") as config:
+            revision = await client.put("/config/mode", "fast")
+            await config.wait_for(revision)
+            print(config["/config/mode"].text)
+    """
+
     _task: asyncio.Task[None]
 
     def __init__(self, session: Session, connections: Connections, prefix: Data, on_change: OnChange | None) -> None:
@@ -112,7 +138,11 @@ class AsyncCache(BaseCache):
             _call_in(self._task.get_loop(), self._task.cancel)
 
     async def wait_for(self, revision: int, timeout: float | None = None) -> None:  # noqa: ASYNC109 - as in `Cache`
-        """Waits until the cache has the change with this revision. Raises TimeoutError."""
+        """Wait until the cache has applied the change with this revision.
+
+        Raises:
+            TimeoutError: The change did not arrive within `timeout` seconds.
+        """
         seconds_of("timeout", timeout)
         if self._has_reached(revision):
             return

@@ -27,52 +27,66 @@ JOIN_SECONDS: Final = 0.5
 
 
 class Leases:
-    """Leases that the caller renews."""
+    """Manual lease management, available as `client.leases`. For automatic renewal, use `client.lease()`."""
 
     def __init__(self, session: Session, connections: Connections) -> None:
         self._session = session
         self._run = connections.run
 
     def grant(self, ttl: int) -> int:
-        """Returns the id."""
+        """Create a lease that expires after `ttl` seconds unless it is renewed. Returns the lease ID."""
         return self._run(leases.grant(self._session, ttl))
 
     def renew(self, id: LeaseOrId) -> int | None:
-        """Returns the new TTL, or None if the lease is gone."""
+        """Renew a lease once. Returns the new TTL in seconds, or None if the lease no longer exists."""
         return self._run(leases.renew(self._session, id))
 
     def time_to_live(self, id: LeaseOrId) -> int | None:
-        """Returns the remaining seconds, or None if the lease is gone."""
+        """Return the seconds until a lease expires, or None if the lease no longer exists."""
         return self._run(leases.time_to_live(self._session, id))
 
     def revoke(self, id: LeaseOrId) -> None:
-        """Deletes the lease and its keys. Raises LeaseLost if it is gone."""
+        """Revoke a lease and delete its keys. Raises `LeaseLost` if the lease no longer exists."""
         self._run(leases.revoke(self._session, id))
 
 
 class _Leased(Held[Kept]):
     @property
     def id(self) -> int:
+        """The lease ID."""
         return self._keeping.id
 
 
 class HeldLease(_Leased[leases.Lease]):
-    """The result of `Client.lease`."""
+    """A lease that is kept alive inside its block, returned by `Client.lease`.
+
+    Example:
+        with client.lease(ttl=10) as lease:
+            client.put("/workers/a", "ready", lease=lease)
+    """
 
 
 class HeldLock(_Leased[Lock], Acquirable[Lock]):
+    """A distributed lock, returned by `Client.lock` and `Client.election`.
+
+    Example:
+        with client.lock("/locks/report") as lock:
+            client.transaction(when=[lock.guard], then=[Put("/report", "done")])
+    """
+
     @property
     def key(self) -> str:
+        """The key that represents this client's claim on the lock."""
         return self._keeping.key
 
     @property
     def token(self) -> int:
-        """The fencing token: a number that is larger than those of all earlier holders."""
+        """The fencing token: a number larger than the token of any earlier holder."""
         return self._keeping.token
 
     @property
     def guard(self) -> Comparison:
-        """For `when`: it is true only while this client has the lock."""
+        """A comparison for a transaction's `when` that is true only while this client holds the lock."""
         return self._keeping.guard
 
 
@@ -81,6 +95,17 @@ class Watch(Changes[Event | Resync]):
 
 
 class Cache(BaseCache):
+    """A read-only, in-memory mapping from key to `Item`, returned by `Client.cache`.
+
+    The cache keeps serving reads while the cluster is unreachable. Outside its block, reads raise `ClientClosed`.
+
+    Example:
+        with client.cache("/config/") as config:
+            revision = client.put("/config/mode", "fast")
+            config.wait_for(revision)
+            print(config["/config/mode"].text)
+    """
+
     _watch: Watch
     _thread: threading.Thread
 
@@ -117,7 +142,11 @@ class Cache(BaseCache):
             self._process = 0  # a forked child leaves the block, and has never used the cache
 
     def wait_for(self, revision: int, timeout: float | None = None) -> None:
-        """Waits until the cache has the change with this revision. Raises TimeoutError."""
+        """Wait until the cache has applied the change with this revision.
+
+        Raises:
+            TimeoutError: The change did not arrive within `timeout` seconds.
+        """
         seconds = min(seconds_of("timeout", timeout), threading.TIMEOUT_MAX)
         if self._has_reached(revision):
             return
