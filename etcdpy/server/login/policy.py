@@ -165,7 +165,7 @@ class Policy:
 
     def unready_reason(self) -> str:
         """The error message for a request that is refused because the member has not caught up."""
-        return CATCHING_UP if self._node.status.lead else GaveUp.text
+        return CATCHING_UP if self._node.status.lead else GaveUp().text
 
     @property
     def _progress(self) -> Progress:
