@@ -16,7 +16,7 @@ def health_at(agent):
 
 
 @pytest.mark.parametrize("release", [pytest.param("0.6.0", marks=pytest.mark.long), "0.7.0"])
-@pytest.mark.parametrize("is_server_old", [True, False])
+@pytest.mark.parametrize("is_server_old", [pytest.param(True, marks=pytest.mark.long), False])
 def test_hosts_join_use_and_leave_a_server_host_of_another_version(agents, previous, release, is_server_old):  # noqa: F811
     first, second, plain = map(agents, ("first", "second", "plain"))
     new, old = first.program, ["env", f"PYTHONPATH={previous}", sys.executable, "-P", "-m", "etcdpy.cli"]

@@ -3,6 +3,7 @@ restart. How long its renewals may take is checked by `tests/jepsen/delays.py`."
 
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 import pytest
 
@@ -95,7 +96,13 @@ def test_a_lease_lives_as_long_as_the_response_to_a_slow_grant_says(size, role):
         cluster.start()
         member = cluster.leader if role == "leader" else cluster.followers[0]
         call(member, "kv/put", {"key": "YQ=="})
-        with hanging_disk.hanging(cluster, member):
+        leader, followers = cluster.leader, cluster.followers
+        with ExitStack() as hangs:
+            for slow in cluster.members if role == "leader" else [member]:
+                hangs.enter_context(hanging_disk.hanging(cluster, slow))
+            if role == "follower":  # in a new term, it waits for its own disk
+                target = call(followers[1], "maintenance/status", {})["header"]["member_id"]
+                call(leader, "maintenance/transfer-leadership", {"targetID": target})
             grant = pool.submit(call, member, "lease/grant", {"ID": LEASE, "TTL": 3})
             time.sleep(3.2)  # the fsync
             before_response = time.monotonic()
