@@ -186,7 +186,7 @@ def test_type_checkers_know_all_public_names(dist, place, tmp_path, checker):
     install(place, "--no-compile", *(f"{wheel}[server]" for wheel in dist.glob("*.whl")))
     shutil.copy(Path(__file__).with_name("typed_program.py"), tmp_path)
     lines = ["# pyright: strict", "# mypy: disallow-any-unimported"]
-    for package in map(importlib.import_module, (*PACKAGES, "etcdpy.client.v3")):
+    for package in map(importlib.import_module, PACKAGES):
         names = getattr(package, "__all__", None) or package._MODULES
         lines += [f"import {package.__name__}", *(f"print({package.__name__}.{name})" for name in names)]
     (tmp_path / "names.py").write_text("\n".join(lines))
