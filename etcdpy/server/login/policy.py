@@ -18,6 +18,7 @@ from cluster.errors import ClusterError
 from cluster.members.membership import Membership
 from etcdpy.base.protocol.freshness import SERIALIZABLE, Freshness, Patience, Progress
 from etcdpy.server.login.credentials import Client, Credentials, wake
+from etcdpy.server.login.gave_up import GaveUp
 
 BRIEF_SECONDS: Final = 1.0
 CONNECT_SECONDS: Final = 1.0
@@ -59,12 +60,6 @@ class NotRoot(Exception):
     def __init__(self, api: Api) -> None:
         super().__init__(api)
         self.api = api
-
-
-class GaveUp(ClusterError):
-    """A call has stopped waiting for its ReadIndex."""
-
-    text = "etcdserver: no leader"
 
 
 class Node(Protocol):
@@ -165,7 +160,7 @@ class Policy:
 
     def unready_reason(self) -> str:
         """The error message for a request that is refused because the member has not caught up."""
-        return CATCHING_UP if self._node.status.lead else GaveUp().text
+        return CATCHING_UP if self._node.status.lead else GaveUp.text
 
     @property
     def _progress(self) -> Progress:
