@@ -497,6 +497,7 @@ class ClusterNode:
                 raise
         finally:
             self.stopping, self._task = True, None
+            self.saves.abandon()
             self._proposals.fail_all(Stopped())
             self._answer_as_leader()
             self.calls.expire(float("inf"), Stopped)

@@ -8,6 +8,7 @@ entry 700. If it marked a snapshot at 900 and then lost power, its log would end
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from types import CoroutineType
 
 from cluster.ready import StoragePort
 from raft.messages import Ready
@@ -51,6 +52,11 @@ class Saves:
             self._has_saved_entries = True
             return True
         return ready.snapshot is not None
+
+    def abandon(self) -> None:
+        """Give up the save in flight, after an error has stopped the node."""
+        if isinstance(self.in_flight, CoroutineType):
+            self.in_flight.close()
 
     async def save_backlog(self) -> None:
         """Save the remaining entries and the commit index at shutdown, without sending or applying anything. A pending

@@ -179,12 +179,11 @@ class DurableStorage:
         mark = None if snapshot is None else Mark(snapshot.index, snapshot.term, installed=True)
         batch = self._wal.prepare(hard_state, entries, mark)
         if snapshot is not None or not self._wal.fits(batch):
-            return self._finish(
-                self._syncer.run(partial(self._write, batch, snapshot)), None, hard_state, batch, snapshot
-            )
+            writing = self._syncer.run(partial(self._write, batch, snapshot))
+            return _Saving(partial(self._finish, writing, None, hard_state, batch, snapshot))
         append = Append(self._wal, batch, must_sync or bool(entries))
         writing = self._syncer.run(append.sync) if self._append is None else self._append(append, append.write)
-        return self._finish(writing, append.write, hard_state, batch, None)
+        return _Saving(partial(self._finish, writing, append.write, hard_state, batch, None))
 
     def _check_follows(self, entries: Sequence[Entry], installed: Snapshot | None) -> None:
         """Raises StorageError for data that doesn't follow the log, because it could not be read again."""
@@ -433,6 +432,16 @@ class DurableStorage:
         if self._wal.failed is None:  # otherwise, the directory may be another member's by now
             self._release_reserve()
         self._wal.close()
+
+
+class _Saving(Awaitable[None]):
+    """Creates its coroutine only when it is awaited, because a member that fails abandons its save."""
+
+    def __init__(self, finish: Callable[[], Awaitable[None]]) -> None:
+        self._finish = finish
+
+    def __await__(self) -> Generator[Any, None, None]:
+        return self._finish().__await__()
 
 
 class _Done(Awaitable[None]):

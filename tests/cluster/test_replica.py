@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import gc
 import random
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from functools import partial
@@ -735,3 +736,16 @@ def test_all_followers_hear_of_the_commit_before_the_leader_applies_a_slow_comma
             assert told == ({first, second} if seconds else {first})
 
     in_simulated_time(scenario())
+
+
+def test_an_error_after_the_start_of_a_save_leaves_no_coroutine_behind(recwarn) -> None:
+    async def scenario() -> None:
+        async with (alone := Alone()).running() as replica:
+            replica.after_each_ready(lambda: 1 // 0)
+            await alone.hear(MessageType.APP, log_term=1, index=1, entries=(Entry(2, 2),))
+            with pytest.raises(ZeroDivisionError):
+                await replica.wait()
+
+    in_simulated_time(scenario())
+    gc.collect()
+    assert [str(warning.message) for warning in recwarn if "never awaited" in str(warning.message)] == []

@@ -398,6 +398,9 @@ class SimMember:
         self.state = DOWN
         self.frozen_until = 0
         self.transport.cut()
+        if hasattr(self, "replica"):
+            with contextlib.suppress(ValueError):  # still running
+                self.node.saves.abandon()
         work, self._work = self._work, None
         if work is not None:
             with contextlib.suppress(ValueError):  # the member crashed within this work, which is still running

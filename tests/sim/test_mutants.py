@@ -28,7 +28,7 @@ QUICK = {
     "checkpoints_delete_before_they_write": "snapshots in order",
     "lost_data_is_ignored": "lost data",
     "v3_watches_see_one_key_of_a_transaction": "v3 watches",
-    "v3_renewed_leases_expire": "v3 leases",
+    "v3_renewed_leases_expire": "lease deadlines",
     "v3_renewals_are_confirmed_early": "lease deadlines",
     "v3_compacted_revisions_are_read": "v3 compaction",
     "hashes_begin_late": "no false alarm",
