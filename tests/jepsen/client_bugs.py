@@ -19,7 +19,7 @@ CLIENT_BUGS: Final = {
     "client_resumes_at_the_present": Edit("v3.watching:Following._resume", "max(self._after, self.earliest)", "0"),
     "client_hides_a_compaction": Edit("v3.watching:Watching.next", "return batch", "continue"),
     "client_does_not_wait_for_its_cache": Edit("v3.cache:BaseCache._has_reached", "self._revision >= revision", "True"),
-    "client_holds_without_a_clock": Edit("recipes.keeping:Keeping.held", " and now() < self._ends_at", ""),
+    "client_holds_without_a_clock": Edit("recipes.keeping:Keeping.is_certain", " and now() < self._ends_at", ""),
     "client_guards_nothing": Edit("v3.locks:Lock.guard", "create_revision == (self.token or -1)", "version < 2"),
 }
 
