@@ -102,7 +102,13 @@ def test_a_value_that_somebody_has_changed_is_restored(etcd: Client) -> None:
     entry = entry_of(etcd, ttl=1)
     etcd.run(entry.update())
     etcd.set(KEY, "nonsense", ttl=1)  # on a busy machine, the entry may have expired already
-    eventually(lambda: bool(etcd.run(entry.update())) and etcd.get(KEY).value == "10.0.0.1:80", "the old value")
+
+    def is_restored() -> bool:
+        """The key is missing between its expiry and the next update that is due."""
+        etcd.run(entry.update())
+        return [found.value for found in etcd.ls("/services/web")] == ["10.0.0.1:80"]
+
+    eventually(is_restored, "the old value")
 
 
 def test_nothing_is_written_after_the_removal(etcd: Client) -> None:
