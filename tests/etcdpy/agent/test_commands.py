@@ -64,7 +64,7 @@ def test_a_bad_command_line_gets_one_line_without_the_token(hosts, line, words):
 
 
 def test_other_systems_get_one_line(tmp_path, monkeypatch):
-    monkeypatch.setattr("etcdpy.cli.agent.sys", Mock(platform="darwin"))
+    monkeypatch.setattr("etcdpy.cli.agent_support.sys", Mock(platform="darwin"))
     assert agent(tmp_path, "status").stderr.startswith("Error: the agent needs Linux.")
 
 
@@ -83,8 +83,10 @@ def test_a_command_waits_for_an_agent_that_is_starting(hosts, monkeypatch, comma
         host, waiting = hosts.new("first"), threading.Event()
         host.directory.path.mkdir()
         for name in ("STARTING_SECONDS", "FOUNDING_SECONDS"):
-            monkeypatch.setattr(f"etcdpy.cli.agent.{name}", 60)
-        monkeypatch.setattr("etcdpy.cli.agent.time", Mock(wraps=time, sleep=lambda s: (waiting.set(), time.sleep(s))))
+            monkeypatch.setattr(f"etcdpy.cli.agent_support.{name}", 60)
+        monkeypatch.setattr(
+            "etcdpy.cli.agent_support.time", Mock(wraps=time, sleep=lambda s: (waiting.set(), time.sleep(s)))
+        )
         asking = asyncio.create_task(asyncio.to_thread(agent, host.directory.path, command))
         assert await asyncio.to_thread(waiting.wait, 30)
         await host.start(init=True)
