@@ -137,6 +137,12 @@ def test_the_memory_of_waiting_calls_is_limited():
         eventually(lambda: 60 < open_calls(member) < len(watches), "end of the refused calls")
 
 
+def test_a_go_watch_is_refused_with_a_status_because_a_refused_stream_can_end_it(alone, begin):
+    (link,) = begin([WATCH], {"client-api-version": "3.7"}, [Grpc])
+    assert not link.last()
+    assert link.head.get(b"grpc-message") == b"there is no connection available"
+
+
 def test_our_own_client_is_told_to_try_another_member_without_a_delay(alone):
     with Client(alone.endpoint, timeout=DELAY_SECONDS) as etcd, pytest.raises(EtcdError, match="no leader"):
         etcd.put("a", "1")

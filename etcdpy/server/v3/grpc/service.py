@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from etcdpy.base.protocol.framing import prefix
 from etcdpy.base.protocol.kinds import Fields, Message
-from etcdpy.base.protocol.methods import DELETE_RANGE, LEASE_KEEP_ALIVE, METHODS, PUT, RANGE, TXN, Method
+from etcdpy.base.protocol.methods import DELETE_RANGE, LEASE_KEEP_ALIVE, METHODS, PUT, RANGE, TXN, WATCH, Method
 from etcdpy.base.protocol.startup import OWN_AGENT
 from etcdpy.base.protocol.status import UNAVAILABLE, UNIMPLEMENTED, StatusError
 from etcdpy.server.config.config import Config
@@ -202,7 +202,8 @@ class _Endpoint:
         if not isinstance(error, NotReady) or call.work.share.agent.startswith(OWN_AGENT):
             call.finish(self.status_of(error))
         elif self._api_version:
-            call.turn_away(None if self.method.streams_responses else _to_status(_NEVER_SENT))
+            needs_status = self.method is WATCH or not self.method.streams_responses
+            call.turn_away(_to_status(_NEVER_SENT) if needs_status else None)
         else:
             call.disown()
 
