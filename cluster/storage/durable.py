@@ -34,6 +34,7 @@ from cluster.storage.directory_file import (
 from cluster.storage.disk import NO_SPACE_ERRORS, Disk
 from cluster.storage.etcd_programs import keep_etcd_out, refuse_etcds_log
 from cluster.storage.failures import DataCorrupt, DiskFull
+from cluster.storage.free_space import SPARE_ROOMS
 from cluster.storage.inspection import Inspection
 from cluster.storage.retention import Keep, purge
 from cluster.storage.snapshot_files import SNAPSHOTS_KEPT, SnapshotName, Snapshotter
@@ -44,7 +45,7 @@ from cluster.storage.syncer import Syncer, Write
 from cluster.storage.wal.entries import MEMORY_BYTES, SavedEntries
 from cluster.storage.wal.record import CorruptLog, Mark
 from cluster.storage.wal.repair import Metadata, ReplayedLog, Tail, read_log
-from cluster.storage.wal.wal import SEGMENT_BYTES, WAL, Append, Batch
+from cluster.storage.wal.wal import ROOM_AHEAD_BYTES, SEGMENT_BYTES, WAL, Append, Batch
 from raft.errors import Compacted, StorageError
 from raft.messages import ConfState, Entry, HardState, Snapshot
 
@@ -53,6 +54,9 @@ log = get_logger(__name__)
 _HALF_LOST: Final = "Check --data-dir and --wal-dir"
 
 DISK_FULL_PAUSE_SECONDS: Final = 0.5
+
+SLOW_DISK_ROOM_STEPS: Final = 4
+"""A slow disk prepares this many steps of log space with one fsync, because each fsync delays a save."""
 
 _ALL: Final = 1 << 60
 _NO_DAMAGE: Final = (errno.EMFILE, errno.ENFILE, errno.ENOMEM)
@@ -241,12 +245,18 @@ class DurableStorage:
             self._making_room = True
             self._syncer.defer(self._make_room)
 
+    @property
+    def _room_steps(self) -> int:
+        if self.latency.slow_seconds and self.free.log > SPARE_ROOMS * ROOM_AHEAD_BYTES:
+            return SLOW_DISK_ROOM_STEPS
+        return 1
+
     def _make_room(self) -> None:
         """Runs in the worker thread, in small steps, so that a save waits only for one step."""
         wal = self._wal
         try:
             self._inspection.ensure_log_directory()
-            wal.make_room()
+            wal.make_room(self._room_steps)
             if wal.full and self.free_space.reserved_bytes:
                 self._release_reserve(after_failure=True)
                 wal.make_room()

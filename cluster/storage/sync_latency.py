@@ -14,10 +14,11 @@ BYTES_PER_SECOND: Final = 25e6
 
 
 class SyncLatency:
-    """`slow_for` is the total latency of the writes since the last fast one, in seconds."""
+    """`slow_for` is the total latency of the writes since the last fast one, in seconds. `slow_seconds` is the
+    shortest recent latency of a slow disk, or 0 for a fast one. Any thread may read them."""
 
     def __init__(self) -> None:
-        self.slow_for = 0.0
+        self.slow_for = self.slow_seconds = 0.0
         self._samples: deque[float] = deque(maxlen=SAMPLES)
 
     def add(self, seconds: float, size: int) -> None:
@@ -25,11 +26,8 @@ class SyncLatency:
         if seconds > SLOW_SECONDS:
             self._samples.append(seconds)
             self.slow_for += seconds
+            if len(self._samples) == SAMPLES:
+                self.slow_seconds = min(self._samples)
         elif self.slow_for:
             self._samples.clear()
-            self.slow_for = 0.0
-
-    @property
-    def slow_seconds(self) -> float:
-        """The shortest recent latency of a slow disk, or 0 for a fast one."""
-        return min(self._samples) if len(self._samples) == SAMPLES else 0.0
+            self.slow_for = self.slow_seconds = 0.0

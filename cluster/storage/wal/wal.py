@@ -338,15 +338,15 @@ class WAL:
     def _current_is_short(self) -> bool:
         return self._current.allocated < min(self._offset + ROOM_AHEAD_BYTES, self._segment_bytes)
 
-    def make_room(self) -> None:
-        """Prepares one step of space in this segment or the next one. Blocks. Errors are only recorded in `full` and
-        `failed`.
+    def make_room(self, steps: int = 1) -> None:
+        """Prepares space in this segment, or one step of it in the next one. Blocks. Errors are only recorded in `full`
+        and `failed`.
         """
         if self.failed is not None:
             return
         try:
             if self._current_is_short:
-                self._current.extend()
+                self._current.extend(steps)
             elif self.needs_room:
                 (self._next or self._create_next()).extend()
             self.full = False

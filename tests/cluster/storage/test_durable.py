@@ -718,3 +718,19 @@ def test_a_damaged_log_is_reported_as_such() -> None:
     driver.disk.put(f"{WAL_DIR}/{segments(driver)[0]}", b"damaged")
     with pytest.raises(CorruptLog):
         driver.reopen()
+
+
+@pytest.mark.parametrize(
+    ("seconds", "capacity", "fsyncs"), [(0.0, 1 << 40, 8), (0.08, 1 << 40, 2), (0.08, 64 << 20, 8)]
+)
+def test_a_slow_disk_prepares_space_with_fewer_fsyncs_unless_it_is_small(seconds, capacity, fsyncs):
+    driver = DurableDriver(config=StorageConfig())
+    driver.disk.capacity = capacity
+    grown(1, driver)
+    driver.storage.latency = Mock(slow_seconds=seconds)
+    driver.disk.on_sync = synced = Mock()
+    for index in range(2, 10):
+        driver.save(None, [entry(index, size=1 << 20)])
+    assert synced.call_count == 8 + fsyncs
+    driver.power_cut(1)
+    assert driver.storage.last_index == 9
