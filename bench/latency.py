@@ -6,6 +6,7 @@ light. Each scenario starts its own cluster.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -22,7 +23,7 @@ from .servers import Cluster, Product, kill
 
 ZONE_MS, REGION_MS = 2, 40
 """Round trips between members."""
-FAST_MS, SLOW_MS, FAILOVER_MS = 3, 80, 900
+FAST_MS, SLOW_MS, FAILOVER_MS, STALL_MS = 3, 80, 900, 4000
 """Delays of an fsync."""
 
 _WORK_PREFIXES = {"v3": "", "v2": "v2-"}
@@ -65,6 +66,8 @@ _LEADER_LARGE, _FOLLOWER_LARGE = Step("leader", _LARGE), Step("follower", _LARGE
 _FAST = (FAST_MS, FAST_MS, FAST_MS)
 
 HEALTHY, FAILOVER = "zones", "failover"
+STALLS = {"stalled-leader": 0, "stalled-follower": 1}
+"""The position of the member whose disk stalls, with the leader first."""
 ONE_SLOW_DISK = ("slow-leader", "slow-follower")
 SCENARIOS = {
     HEALTHY: Scenario("three zones", ZONE_MS, _FAST, (_LEADER, _FOLLOWER, _LEADER_LARGE, _FOLLOWER_LARGE)),
@@ -81,7 +84,7 @@ def figure(api: str, scenario: str, step: Step, stream: Stream) -> str:
 
 
 def measure(
-    api: str, product: Product, directory: Path, scale: Scale, names: Sequence[str] = (*SCENARIOS, FAILOVER)
+    api: str, product: Product, directory: Path, scale: Scale, names: Sequence[str] = (*SCENARIOS, *STALLS, FAILOVER)
 ) -> Figures:
     """Run the named scenarios. If some fail, run the others before raising BenchError."""
     healthy: dict[tuple[Step, Stream], Load] = {}
@@ -90,6 +93,9 @@ def measure(
         try:
             if name == FAILOVER:
                 yield f"latency.{api}.failover.s", _failover_seconds(api, product, directory / name)
+                continue
+            if name in STALLS:
+                yield f"latency.{api}.{name}.max.ms", _longest_wait_ms(api, product, directory / name, STALLS[name])
                 continue
             for step, stream, load in _run_scenario(api, product, directory / name, SCENARIOS[name], scale.seconds / 2):
                 prefix = figure(api, name, step, stream)
@@ -130,6 +136,29 @@ def _run_scenario(
                 raise BenchError("the leader changed during the load")
             for stream, load in zip(step.streams, loads, strict=True):
                 yield step, stream, load
+
+
+def _longest_wait_ms(api: str, product: Product, directory: Path, position: int) -> float:
+    """Stall one disk under load on all members, and return the highest latency until it has caught up."""
+    with (
+        slow_hosts.run(product, directory, ZONE_MS) as (cluster, disks),
+        ThreadPoolExecutor() as threads,
+        ExitStack() as clients,
+    ):
+        for disk in disks:
+            disk.set_delay(FAST_MS)
+        stalling = disks[_leader_first(cluster)[position]]
+        runs = [
+            clients.enter_context(
+                prepared(cluster.members, _in_api(api, kind), duration=f"{STALL_MS + 2000}ms", rate=rate)
+            )
+            for _, kind, rate in _SMALL
+        ]
+        loads = [threads.submit(run) for run in runs]
+        for delay in (STALL_MS, FAST_MS):  # the fsync in flight keeps its delay
+            time.sleep(1)
+            stalling.set_delay(delay)
+        return max(load.result().max_ms for load in loads)
 
 
 def _failover_seconds(api: str, product: Product, directory: Path) -> float:

@@ -234,6 +234,9 @@ def _latency_rows(api: str, client: str) -> Iterator[Row]:
                 if name in latency.ONE_SLOW_DISK:
                     goal = at_most(1.5, against_etcd=False)
                     yield Row(f"{work}, against healthy disks", f"{figure}.slowdown.part", "", goal)
+    for name in latency.STALLS:
+        work = f"{client}, {name.replace('-', ' ')} disk for {latency.STALL_MS} ms: highest latency on any member"
+        yield Row(work, f"latency.{api}.{name}.max.ms", "ms", at_most(500, against_etcd=False))
     yield Row(
         f"{client}, failover with fsyncs of {latency.FAILOVER_MS} ms", f"latency.{api}.failover.s", "s", at_most(1)
     )

@@ -27,6 +27,7 @@ def broken(monkeypatch):
 
     monkeypatch.setattr(latency, "_run_scenario", run_scenario)
     monkeypatch.setattr(latency, "_failover_seconds", lambda *_: 5)
+    monkeypatch.setattr(latency, "_longest_wait_ms", lambda *_: 20)
     return names
 
 
