@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Coroutine, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any, Final, TypeAlias
 
@@ -25,6 +25,7 @@ from etcdpy.agent.problems import Problem, best_effort
 from etcdpy.agent.protocol import calls, commands, messages, versions, wire
 from etcdpy.agent.protocol.dispatch import Request, ResponseT, Route, anyone, dispatch
 from etcdpy.agent.server_host.member_host import MemberHost, renew_at_start
+from etcdpy.agent.serving_thread import ServingThread
 from etcdpy.agent.starting import Options
 from etcdpy.agent.status import tolerance
 from etcdpy.agent.store import REPORT_TTL, Member, Store
@@ -42,7 +43,7 @@ from etcdpy.server.process.systemd import notify
 log = logging.getLogger(__name__)
 
 Service: TypeAlias = Callable[[AsyncClient, str], Coroutine[Any, Any, None]]
-"""Gets a client and the host's address, and never ends."""
+"""Gets a client and the host's address, and never ends. It runs on the serving thread."""
 
 FOLLOW_SECONDS: Final = 1.0
 """A host must know a new member before the old ones are gone."""
@@ -56,6 +57,7 @@ ISSUER_SECONDS: Final = 600.0
 FAREWELL_SECONDS: Final = 1.0
 MEMBER_START_SECONDS: Final = 15.0
 """For this long, a cluster that doesn't respond may only be waiting for this host's member."""
+BLOCKED: Final = "the agent is blocked, probably by its disk. Service discovery still works"
 
 
 class Restart(Exception):
@@ -112,7 +114,11 @@ class Agent:
         self._store = store
         self._tasks = Tasks()
         self._member_host: MemberHost | None = None
-        self._registrar = containers.registrar_of(store.v2, state, dns.show if dns else None)
+        self._serving = ServingThread()
+        self._serving_store = Store(directory, state.endpoints)
+        """Like the registrar, it belongs to the serving thread."""
+        observer = dns.show if dns else None
+        self._registrar = containers.registrar_of(self._serving_store.v2, state, options.network or "", observer)
         self._apps = AppFiles(directory, self._ask_issuer)
         self._routines: list[asyncio.Task[None]] = []
         self._control = wire.Server(partial(dispatch, self._command_routes()))
@@ -139,7 +145,16 @@ class Agent:
         for part in (self._apps, self._member, self._dns):
             if part is not None:
                 problems += part.problems
-        return sorted({text for problem in problems if (text := problem.lasting)})
+        texts = {problem.lasting for problem in problems}
+        if self._dns:
+            texts.add(self._dns.network.problem)
+        if self._serving.is_main_loop_blocked:
+            texts.add(BLOCKED)
+        return sorted(filter(None, texts))
+
+    @property
+    def _staleness(self) -> str:
+        return self._dns.last_known.staleness if self._dns else ""
 
     @property
     def _member(self) -> MemberHost | None:
@@ -148,12 +163,12 @@ class Agent:
     async def run(self, services: Sequence[Service]) -> None:
         try:
             with wire.local_socket(self._directory.control) as control:
-                async with self._tasks as tasks:
+                async with self._serving_thread(), self._tasks as tasks:
                     self._start_member()
                     tasks.start(self._control.serve(control))
                     tasks.start(serve_health(self._read_from_quorum))
                     for service in services:
-                        tasks.start(service(self._store.v2, self._state.local))
+                        tasks.start(self._serving.run(partial(service, self._serving_store.v2, self._state.local)))
                     self._start_routines()
                     await tasks.ended
                     await self._control.drain()  # `leave` gets its response
@@ -161,7 +176,7 @@ class Agent:
             notify("STOPPING=1")
 
     async def run_to_leave(self, *, force: bool) -> str:
-        async with self._tasks:
+        async with self._serving_thread(), self._tasks:
             self._start_member()
             deadline = self._clock() + MEMBER_START_SECONDS
             while self._member and self._clock() < deadline:
@@ -171,9 +186,17 @@ class Agent:
                 await asyncio.sleep(JOINING_SECONDS)
             return await self._leave(force=force)
 
+    @asynccontextmanager
+    async def _serving_thread(self) -> AsyncIterator[None]:
+        async with self._serving:
+            try:
+                yield
+            finally:
+                await self._serving.run(self._serving_store.close)
+
     def why_not_ready(self) -> str | None:
         """The registrar doesn't count, because a host needs no Docker."""
-        return self._health.why_not_ready()
+        return BLOCKED if self._serving.is_main_loop_blocked else self._health.why_not_ready()
 
     def metrics(self) -> list[Metric]:
         expiry = 0.0
@@ -187,6 +210,7 @@ class Agent:
                 "When this host's certificate expires, since the Unix epoch. 0 if it can't be read.",
                 expiry,
             ),
+            Metric("etcdpy_agent_stale", "1 while DNS serves stale entries.", bool(self._staleness)),
             *self._registrar.metrics(),
         ]
 
@@ -195,7 +219,9 @@ class Agent:
             self._member_host = MemberHost(self._directory, self._state, self._store, self._tasks)
 
     def _start_routines(self) -> None:
-        routines = (self._follow(), self._keep_up(), self._keep_reporting(), containers.register(self._registrar))
+        reporting = self._serving.run(self._keep_reporting)
+        registering = self._serving.run(partial(containers.register, self._registrar))
+        routines = (self._follow(), self._keep_up(), reporting, registering)
         self._routines = [*map(self._tasks.start, (*routines, self._maintain_apps()))]
         if self._member:  # a few hosts are enough
             self._routines.append(self._tasks.start(Sweeper(self._store.v2, SERVICES).run()))
@@ -267,6 +293,7 @@ class Agent:
             state.voters, state.learners = sorted(voters), sorted(learners)
             self._changed_at = self._clock()
             self._store.use(state.endpoints)
+            self._serving.call(partial(self._serving_store.use, state.endpoints))
         if (membership := (state.voters, state.learners, state.peers)) != self._saved_membership:
             self._directory.save(state)
             self._saved_membership = membership
@@ -274,7 +301,7 @@ class Agent:
     async def _become_ready(self) -> None:
         if self._member:
             await self._member.reconcile_users()
-        await self._report()
+        await self._serving.run(self._report)
         self._health = Health.READY
         log.info(
             "%s is ready at %s, %s a member",
@@ -293,20 +320,22 @@ class Agent:
                 await asyncio.sleep(UPKEEP_SECONDS if is_stored else FOLLOW_SECONDS)
         finally:
             with suppress(EtcdError, TimeoutError):
-                await asyncio.wait_for(self._store.withdraw_report(self._state.name), FAREWELL_SECONDS)
+                await asyncio.wait_for(self._serving_store.withdraw_report(self._state.name), FAREWELL_SECONDS)
 
     async def _report(self) -> bool:
-        """Returns whether the store has it."""
+        """Returns whether the store has it. Runs on the serving thread."""
+        member = self._member
         report = {
             "version": __version__,
             "address": self._state.address,
             "registrar": self._registrar.why_not_ready() or "",
             "dns": self._dns.problem if self._dns else "",
-            "compiled": self._member.supervisor.is_compiled if self._member else None,
+            "subnet": self._dns.network.subnet if self._dns else "",
+            "compiled": member.supervisor.is_compiled if member else None,
             "problems": self._lasting_problems(),
         }
         try:
-            was_present = await self._store.report(self._state.name, report)
+            was_present = await self._serving_store.report(self._state.name, report)
         except EtcdError as error:  # a full store must not keep the host from being ready
             if not self._health.is_lost:  # `_follow` logs that
                 self._reporting.report(error)
@@ -445,7 +474,7 @@ class Agent:
         ]
 
     async def _handle_readiness(self, request: commands.GetReadiness, _: None) -> commands.Readiness:
-        return commands.Readiness(self._health.has_started)
+        return commands.Readiness(self._health.has_started, self._staleness)
 
     async def _handle_leave(self, request: commands.LeaveCluster, _: None) -> commands.Done:
         async with self._one_command:

@@ -11,6 +11,7 @@ import json
 import os
 import shutil
 import stat
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field
@@ -95,6 +96,8 @@ class Directory:
         self.starter = path / "started-by"
         self.compose_names = path / "compose-names"
         self.asked = path / "asked-by-container"
+        self.registry = path / "registry.json"
+        self._saving_cache = threading.Lock()
         self.apps = path / "apps"
         self.data = path / "data"
         self.removed_data = path / "data.removed"
@@ -167,6 +170,12 @@ class Directory:
         replace_file(self.state, json.dumps(asdict(state), indent=2).encode() + b"\n")
         self._former_state.unlink(missing_ok=True)
 
+    def save_cache(self, path: Path, content: bytes) -> None:
+        """Replace one of the DNS server's files, unless the host has left. Any thread may call it."""
+        with self._saving_cache:
+            if self.state.exists():
+                replace_file(path, content)
+
     @property
     def has_data(self) -> bool:
         return any(self.data.glob("member/wal/*.wal"))
@@ -184,6 +193,7 @@ class Directory:
     def drop_credentials(self) -> None:
         self.drop_member()
         self._drop_apps()
+        _delete(self.registry)
         _delete(self.pki)
 
     def _drop_apps(self) -> None:
@@ -198,11 +208,11 @@ class Directory:
     def clear(self) -> None:
         """Deletes all that the agent has written, except `starter`. A rename gives up the role, because the disk may be
         full, and the cluster has already revoked this host's certificate."""
-        with suppress(FileNotFoundError):
+        with self._saving_cache, suppress(FileNotFoundError):
             self.state.rename(self._former_state)
         _sync_folder(self.path)
         self._drop_apps()
-        of_dns = (self.asked, self.compose_names)
+        of_dns = (self.asked, self.compose_names, self.registry)
         for path in (self.pki, self.data, self.removed_data, self.roster, *of_dns, self._former_state):
             _delete(path)
 

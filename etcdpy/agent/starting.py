@@ -52,6 +52,7 @@ class Options(NamedTuple):
     image_names: bool | None = None
     """With None, the directory decides."""
     advertise_address: str | None = None
+    network: str | None = None
 
 
 async def start(directory: Directory, options: Options, ports_at: Callable[[str], Sequence[Port]]) -> State:

@@ -11,9 +11,9 @@ from typing import Any, Final, NamedTuple
 from etcdpy.agent import addresses, presence
 from etcdpy.agent.addresses import address_in, peer_url
 from etcdpy.agent.directory import Directory, State
-from etcdpy.agent.errors import Unreachable
+from etcdpy.agent.errors import AgentError, Unreachable
 from etcdpy.agent.member import firewalls
-from etcdpy.agent.protocol import calls, messages, versions
+from etcdpy.agent.protocol import calls, commands, messages, versions
 from etcdpy.agent.store import Member, Store
 from etcdpy.agent.trust.entries import Host, read_hosts
 from etcdpy.client import EtcdError
@@ -56,6 +56,8 @@ class Facts(NamedTuple):
     """By the address of each member whose agent responds: the peer ports that it reaches."""
     seen_from: str = ""
     """The address of the host that has gathered them."""
+    staleness: str = ""
+    """What that host's agent says if it serves stale entries."""
 
 
 def tolerance(voters: int, up: int) -> str:
@@ -85,8 +87,25 @@ def status_of(facts: Facts) -> Status:
             row = _row(host.name, host.address, "plain", facts.reports.get(host.name))
             # Reports neither arrive nor expire without a quorum.
             rows.append(row if spare >= 0 else row._replace(healthy=False, notes=["unknown without a quorum"]))
+    conflicts = _subnet_conflicts(facts.reports)
+    for row in rows:
+        if row.name in conflicts:
+            row.notes.append(conflicts[row.name])
+        if facts.staleness and row.address == facts.seen_from:
+            row.notes.append(f"DNS: {facts.staleness}")
     rows.sort(key=lambda row: (row.role == "plain", row.name))
     return Status(rows, len(voters), spare >= 0, max(spare, 0), summary)
+
+
+def _subnet_conflicts(reports: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
+    """A note for each host whose `--network` is a bridge with the same subnet as an earlier host's."""
+    owners: dict[str, str] = {}
+    notes = {}
+    for name in sorted(reports):
+        subnet = _printable(reports[name].get("subnet", ""))
+        if subnet and (owner := owners.setdefault(subnet, name)) != name:
+            notes[name] = f"--network uses {subnet}, as on {_printable(owner)}: give each host's bridge its own subnet"
+    return notes
 
 
 def _name_and_address(member: Member, hosts: Sequence[Host]) -> tuple[str, str]:
@@ -170,7 +189,14 @@ async def gather_facts(directory: Directory, state: State) -> Facts:
     asking = asyncio.gather(*(_member_status(directory, place) for place in started.values()))
     responses, probes = await asyncio.gather(asking, _probes(directory, state, [*filter(None, places.values())]))
     found = {address: one for address, one in zip(started, responses, strict=True) if one is not None}
-    return Facts(hosts, members, found, reports, probes, state.address)
+    return Facts(hosts, members, found, reports, probes, state.address, await _staleness(directory))
+
+
+async def _staleness(directory: Directory) -> str:
+    with suppress(AgentError, OSError):  # the agent may be stopped or blocked
+        async with asyncio.timeout(ASK_SECONDS):
+            return (await calls.ask_local(directory.control, commands.GetReadiness())).staleness
+    return ""
 
 
 async def _probes(directory: Directory, state: State, places: list[str]) -> dict[str, dict[str, bool]]:

@@ -62,6 +62,9 @@ class Store:
         return self
 
     async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
         await self.v2.close()
         await self.v3.close()
 

@@ -22,6 +22,7 @@ from etcdpy.agent.agent import Restart, leave_while_stopped, run_agent
 from etcdpy.agent.directory import Directory
 from etcdpy.agent.docker import docker_advice
 from etcdpy.agent.docker.dns import DockerDns
+from etcdpy.agent.docker.network import parse_network
 from etcdpy.agent.errors import AgentError, Unreachable
 from etcdpy.agent.protocol import calls, commands
 from etcdpy.agent.starting import Options, start
@@ -93,13 +94,17 @@ class Servers(NamedTuple):
     async def serve_dns(self, docker: DockerDns, monitor: Monitor, etcd: AsyncClient, address: str) -> None:
         settings = Settings(docker.listening, DOMAIN, [RESOLV_CONF], SERVICES, DNS_TTL, client_limit=0, all=False)
         nearby = partial(is_nearby, (address, docker.listening[0].host))
-        settings = settings._replace(forwards_for=nearby, hidden_from=docker.hidden_from, is_search_domain=True)
+        settings = settings._replace(forwards_for=nearby, scope_of=docker.scope_of, is_search_domain=True)
         settings = settings._replace(identify=docker.askers.identify, compose_names=docker.compose_names.names)
-        await serve_dns(etcd, settings, monitor, docker.run, lambda _: docker.compose_names.keep_saving())
+        await serve_dns(etcd, settings, monitor, docker.run)
 
-    async def serve_catalog(self, monitor: Monitor, etcd: AsyncClient, address: str) -> None:
+    async def serve_catalog(self, docker: DockerDns, monitor: Monitor, etcd: AsyncClient, address: str) -> None:
         listen = Listen(*self.ports_at(address)[1].address)
-        await serve_catalog(etcd, [listen], (SERVICES, skydns_directory(DOMAIN)), monitor)
+        await serve_catalog(etcd, [listen], (SERVICES, skydns_directory(DOMAIN)), monitor, docker.last_known.restore)
+
+    async def serve_metrics(self, parts: Parts, etcd: AsyncClient, address: str) -> None:
+        async with monitored(Listen(*self.metrics) if self.metrics else None, parts.metrics, parts.why_not_ready):
+            await asyncio.Event().wait()
 
 
 def _http_address(text: str) -> Address:
@@ -109,23 +114,30 @@ def _http_address(text: str) -> Address:
 
 @agent.command(context_settings={"allow_extra_args": True})  # click would show them, and one may be a token
 @directory_option
-@click.option("--init", is_flag=True, help="Begin a new cluster, unless this host is in one.")
-@click.option("--join", metavar="HOST", callback=parsed(_host_to_join), help="Join through this host with a member.")
+@click.option("--init", is_flag=True, help="Bootstrap a cluster, unless this host already belongs to one.")
+@click.option("--join", metavar="HOST", callback=parsed(_host_to_join), help="Join through this server host.")
 @click.option(
-    "--token", metavar="TOKEN", help="For --join. The variable ETCDPY_TOKEN keeps it out of the process list."
+    "--token", metavar="TOKEN", help="The join token. Set ETCDPY_TOKEN instead to keep it out of the process list."
 )
-@click.option("--name", callback=parsed(parse_name), help="Unique in the cluster.  [default: the host's name]")
+@click.option("--name", callback=parsed(parse_name), help="A unique name for this host.  [default: the hostname]")
 @click.option(
     "--address",
     metavar="IP",
     callback=parsed(parse_address),
-    help="Where other hosts reach this one.  [default: the address that leads to them, or that of the default route]",
+    help="The address that other hosts connect to.  [default: from the route to them, or the default route]",
 )
 @click.option(
     "--advertise-address",
     metavar="IP",
     callback=parsed(parse_address),
-    help="Where other hosts reach this one through NAT, as in a cloud. The agent still listens at --address.",
+    help="This host's public address behind NAT. The agent still listens on --address.",
+)
+@click.option(
+    "--network",
+    metavar="NAME",
+    callback=parsed(parse_network),
+    help="A Docker network that spans the hosts. Its containers are registered with their own IP address and ports, and"
+    " need no published port.",
 )
 @click.option(
     "--dns-listen",
@@ -145,7 +157,7 @@ def _http_address(text: str) -> Address:
 @click.option(
     "--image-names/--no-image-names",
     default=None,
-    help="Also find containers by the names of their images. The directory remembers it.  [default: only if it is from"
+    help="Also name services after their images. The setting persists.  [default: only after an upgrade from"
     " version 0.6.0]",
 )
 def run(
@@ -156,10 +168,10 @@ def run(
     metrics_listen: Address | None,
     **flags: Any,
 ) -> None:
-    """Run this host's part of a cluster, until Ctrl-C or SIGTERM.
+    """Run the agent on this host, until Ctrl-C or SIGTERM.
 
-    It registers the host's containers, and serves DNS and the catalog. On the first host, and with a token for a
-    member, it also runs a member. The same command line works for every later start.
+    It registers the host's containers, and serves DNS and the catalog. On a server host, it also runs a
+    member. Use the same command line for every restart.
     """
     if click.get_current_context().args:
         raise click.ClickException("`run` takes only flags. Give the host with --join, and the token with --token")
@@ -186,19 +198,23 @@ async def _run(directory: Directory, options: Options, servers: Servers) -> None
         raise AgentError(extras.advice("a host with a member", "server", ModuleNotFoundError(name=missing[0])))
     with directory.locked():
         state = await start(directory, options, servers.ports_at)
-        parts, docker = Parts(), DockerDns(directory, state.local, servers.dns, partial(say, stream="stdout"))
-        services = (partial(servers.serve_dns, docker, parts.add), partial(servers.serve_catalog, parts.add))
-        async with monitored(Listen(*servers.metrics) if servers.metrics else None, parts.metrics, parts.why_not_ready):
-            await run_agent(directory, state, options, services, parts.add, docker)
+        parts = Parts()
+        docker = DockerDns(directory, state.local, servers.dns, partial(say, stream="stdout"), options.network or "")
+        services = (
+            partial(servers.serve_dns, docker, parts.add),
+            partial(servers.serve_catalog, docker, parts.add),
+            partial(servers.serve_metrics, parts),
+        )
+        await run_agent(directory, state, options, services, parts.add, docker)
 
 
 @agent.command()
 @directory_option
-@click.option("--member", is_flag=True, help="The new host runs a member, and gets the authority's key.")
-@click.option("--ttl", default="24h", show_default=True, callback=parsed(_seconds), help="Time until it expires.")
-@click.option("--rotate", is_flag=True, help="End all earlier tokens. Hosts that have joined stay.")
+@click.option("--member", is_flag=True, help="Admit a server host, which runs a member and receives the CA key.")
+@click.option("--ttl", default="24h", show_default=True, callback=parsed(_seconds), help="The token's lifetime.")
+@click.option("--rotate", is_flag=True, help="Revoke all earlier tokens. Joined hosts are unaffected.")
 def token(directory: Directory, member: bool, ttl: float, rotate: bool) -> None:
-    """Print a token with which other hosts can join. It works on each host with a member."""
+    """Print a join token. Run this on any server host."""
 
     async def generation() -> int:
         async with Store(directory, state.endpoints) as store:
@@ -214,7 +230,7 @@ def token(directory: Directory, member: bool, ttl: float, rotate: bool) -> None:
 
 @agent.command()
 @directory_option
-@click.option("-w", "--write-out", type=click.Choice(["table", "json"]), default="table", help="The output's format.")
+@click.option("-w", "--write-out", type=click.Choice(["table", "json"]), default="table", help="The output format.")
 def status(directory: Directory, write_out: str) -> None:
     """Show the hosts, their roles and their health, and how many may fail.
 
@@ -242,7 +258,7 @@ def _table(status: Status) -> str:
 @agent.command()
 @directory_option
 def env(directory: Directory) -> None:
-    """Print the variables with which etcdctl and etcdpyctl reach the cluster.
+    """Print the environment variables that connect etcdctl and etcdpyctl to the cluster.
 
     Use it as: eval "$(etcdpyctl agent env)"
     """
@@ -252,9 +268,9 @@ def env(directory: Directory) -> None:
 
 @agent.command()
 @directory_option
-@click.option("--force", is_flag=True, help="Also as the last member, and if the cluster refuses or doesn't respond.")
+@click.option("--force", is_flag=True, help="Leave even as the last member, or without the cluster's consent.")
 def leave(directory: Directory, force: bool) -> None:
-    """Remove this host's member and services from the cluster, delete its keys and data, and end its agent."""
+    """Remove this host's member and services from the cluster, delete its keys and data, and stop its agent."""
     with failures():
         try:
             text = asyncio.run(calls.ask_local(directory.control, commands.LeaveCluster(force))).text
@@ -269,9 +285,9 @@ def leave(directory: Directory, force: bool) -> None:
 @agent.command()
 @directory_option
 @click.argument("name")
-@click.option("--force", is_flag=True, help="Without a quorum, go on with this host's member as the only one.")
+@click.option("--force", is_flag=True, help="Without a quorum, continue with this host as the only member.")
 def remove(directory: Directory, name: str, force: bool) -> None:
-    """Remove a host that is gone for good. Run it on a host with a member.
+    """Remove a permanently lost host. Run this on a server host.
 
     This removes its member, revokes its certificate, and frees its name.
     """

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 import click
@@ -55,8 +55,14 @@ async def _run(target: Target, listen: Sequence[Listen], prefixes: Sequence[str]
         await serve_catalog(etcd, listen, prefixes, partial(monitored, monitor))
 
 
-async def serve_catalog(etcd: AsyncClient, listen: Sequence[Listen], prefixes: Sequence[str], monitor: Monitor) -> None:
-    """Never ends. The agent runs it, too."""
+async def serve_catalog(
+    etcd: AsyncClient,
+    listen: Sequence[Listen],
+    prefixes: Sequence[str],
+    monitor: Monitor,
+    *beside: Callable[[Loader], Awaitable[object]],
+) -> None:
+    """Never ends. The agent runs it, too, with work of its own `beside` the server."""
     state = State()
     loader = Loader(
         state, dict.fromkeys(prefixes, read_instance), maintained=prefixes, hidden=claims_directories(prefixes)
@@ -73,4 +79,4 @@ async def serve_catalog(etcd: AsyncClient, listen: Sequence[Listen], prefixes: S
 
     async with listening(api.application(), listen), monitor(metrics, loader.why_not_ready):
         say(f"etcdpyctl: serving the catalog at {', '.join(map(str, listen))}")
-        await asyncio.gather(collect_garbage(loader), loader.follow(etcd))
+        await asyncio.gather(collect_garbage(loader), loader.follow(etcd), *(work(loader) for work in beside))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -27,6 +27,7 @@ from etcdpy.registry.dns.forwarding import Forwarder
 from etcdpy.registry.dns.hidden import HiddenRecords
 from etcdpy.registry.dns.noted import NotedZone
 from etcdpy.registry.dns.responder import Responder
+from etcdpy.registry.dns.scope import Scope
 from etcdpy.registry.dns.server import Server
 from etcdpy.registry.dns.upstreams import RESOLV_CONF, Upstreams
 from etcdpy.registry.dns.wire import LONGEST_TTL, encode_name
@@ -85,7 +86,7 @@ class Settings(NamedTuple):
     all: bool
     metrics_listen: Listen | None = None
     forwards_for: Callable[[str], bool] = lambda _: True
-    hidden_from: Callable[[str], Collection[bytes]] | None = None
+    scope_of: Callable[[str], Scope | None] | None = None
     identify: Callable[[str], asyncio.Future[None] | None] | None = None
     compose_names: dict[bytes, None] | None = None
     is_search_domain: bool = False
@@ -105,7 +106,7 @@ class Settings(NamedTuple):
     "--forward",
     type=_UpstreamType(),
     multiple=True,
-    help=f"A DNS server for all other names, or {RESOLV_CONF} for the host's own (repeatable). Without one, queries "
+    help=f"An upstream server for other names, or {RESOLV_CONF} for the host's own (repeatable). Without one, queries "
     "for them are refused.",
 )
 @prefix
@@ -114,14 +115,14 @@ class Settings(NamedTuple):
     type=click.IntRange(0, LONGEST_TTL),
     default=5,
     show_default=True,
-    help="Seconds for which clients may keep an answer.",
+    help="The TTL of answers, in seconds.",
 )
 @click.option(
     "--client-limit",
     type=click.IntRange(0),
     default=0,
     show_default=True,
-    help="The largest number of answers a second for each client address. 0 means no limit.",
+    help="Rate limit, in answers per second per client address. 0 means no limit.",
 )
 @click.option("--all", is_flag=True, help="Also answer with critical instances.")
 @metrics_listen
@@ -129,7 +130,7 @@ class Settings(NamedTuple):
 def dns(target: Target, **options: Any) -> None:
     """Answer DNS queries with the registered services.
 
-    `web.services.internal` has the addresses of all passing instances of the service `web`. The records come from a
+    `web.services.internal` resolves to all passing instances of the service `web`. The records come from a
     copy in memory, so queries are also answered while the cluster is unreachable.
     """
     settings = Settings(**options)
@@ -147,7 +148,7 @@ async def _run(target: Target, settings: Settings) -> None:
 
 
 async def serve_dns(
-    etcd: AsyncClient, settings: Settings, monitor: Monitor, *beside: Callable[[Server], Awaitable[None]]
+    etcd: AsyncClient, settings: Settings, monitor: Monitor, *beside: Callable[[Server, Loader], Awaitable[None]]
 ) -> None:
     """Never ends. The agent runs it, too, with work of its own `beside` the server."""
     domain, ttl = settings.domain, settings.ttl
@@ -175,14 +176,14 @@ async def serve_dns(
     limit = ClientLimit(settings.client_limit) if settings.client_limit else None
     encoder = Encoder(domain, ttl, all=settings.all)
     hidden = HiddenRecords(etcd, zone, domain, encoder.encode)
-    responder = Responder(zone, forwards=bool(settings.forward), refresh=hidden.refresh)
-    server = Server(responder, forwarder, limit, settings.forwards_for, settings.hidden_from, settings.identify)
+    view = NotedZone(zone, encoder)
+    responder = Responder(zone, forwards=bool(settings.forward), refresh=hidden.refresh, is_chosen=view.is_chosen)
+    server = Server(responder, forwarder, limit, settings.forwards_for, settings.scope_of, settings.identify)
     for address in settings.listen:
         try:
             await server.listen(address)
         except OSError as error:
             raise click.ClickException(f"can't listen on {address}: {error.strerror}") from None
-    view = NotedZone(zone, encoder)
     services = dict.fromkeys((settings.prefix, skydns_directory(domain)), view.encode)
     directories: dict[str, Encode] = {skydns_directory("arpa"): encoder.encode_reverse, **services}
     loader = Loader(view, directories, maintained=services, hidden=view.claims(services))
@@ -198,5 +199,9 @@ async def serve_dns(
 
     async with monitor(metrics, loader.why_not_ready):
         say(f"etcdpyctl: answering queries for {domain} at {', '.join(map(str, settings.listen))}")
-        others = [work(server) for work in beside]
-        await asyncio.gather(collect_garbage(loader), loader.follow(etcd), correct_own_address(), *others)
+        others = [asyncio.ensure_future(work(server, loader)) for work in beside]
+        try:
+            await asyncio.gather(collect_garbage(loader), loader.follow(etcd), correct_own_address(), *others)
+        except asyncio.CancelledError:  # `gather` has cancelled them, but doesn't wait while they save their files
+            await asyncio.gather(*others, return_exceptions=True)
+            raise

@@ -129,28 +129,28 @@ def _plain_text(_: click.Context, __: click.Parameter, tags: str) -> str:
     "published",
     multiple=True,
     metavar="NAME",
-    help="An attribute from the containers' variables that DNS and the catalog show, such as region (repeatable).",
+    help="Show this attribute from environment variables, such as region, in DNS and the catalog (repeatable).",
 )
-@click.option("--keep-on-exit", type=bool, default=False, help="At the end, leave the entries to their TTL.")
+@click.option("--keep-on-exit", type=bool, default=False, help="On exit, keep entries until their TTL expires.")
 @formats(Format.REGISTRATOR, is_implied=True)
 @domain
 @click.option("--ttl", type=WHOLE, default=60, show_default=True, help="TTL in seconds. 0: entries don't expire.")
 @click.option("--ttl-refresh", type=WHOLE, help="Seconds between two refreshes. Default: a third of the TTL.")
 @click.option("--resync", type=WHOLE, default=0, help="Seconds between two comparisons of all containers and entries.")
-@click.option("--cleanup", type=bool, expose_value=False, help="Always on: remove the entries of ended containers.")
+@click.option("--cleanup", type=bool, expose_value=False, help="Always on: remove the entries of exited containers.")
 @click.option(
     "--deregister",
     type=click.Choice(["always", "on-success"]),
     default="always",
     show_default=True,
-    help="With on-success, the entry of a container that failed stays until its TTL ends.",
+    help="With on-success, the entry of a container that failed stays until its TTL expires.",
 )
 @click.option(
     "--retry-attempts",
     type=click.IntRange(-1),
     metavar="N",
     default=0,
-    help="More attempts to connect at the start. -1: no limit.",
+    help="Connection retries at startup. -1: no limit.",
 )
 @click.option("--retry-interval", type=click.IntRange(1), metavar="MS", default=2000, help="Time between attempts.")
 @metrics_listen

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeAlias
 
 from etcdpy.client.errors import EtcdError, NoV2Api, PermissionDenied
 from etcdpy.client.flow import now
@@ -18,6 +18,9 @@ from etcdpy.client.values import Event, Node
 from etcdpy.client.watching import REMOVALS
 from etcdpy.registry.following import Following
 from etcdpy.registry.maintenance import UNREADABLE, Marks
+
+Snapshot: TypeAlias = dict[str, dict[str, str]]
+"""For each followed directory, its values by key."""
 
 
 class View(Protocol):
@@ -93,6 +96,23 @@ class Copy:
         """The reason why a directory isn't followed at present."""
         return next((one.error for one in self.followings if one.error), None)
 
+    def snapshot(self) -> Snapshot:
+        """All values, for a later `restore`."""
+        return {path: contents.files() for path, contents in self._contents().items()}
+
+    def restore(self, snapshot: Snapshot) -> None:
+        """Fill the directories that the store has not delivered yet. Their first read replaces these values."""
+        contents = self._contents()
+        for following in self.followings:
+            if not following.current_at and not isinstance(following.error, UNREADABLE):
+                path = following.directory
+                files = tuple(Node(key, value) for key, value in snapshot.get(path, {}).items())
+                contents[path].replace(path, Node(path, dir=True, nodes=files))
+
+    def _contents(self) -> dict[str, Directory | Marks]:
+        marks = {one.marks.directory: one.marks for one in self._maintained}
+        return {**marks, **{one.path: one for one in self.directories + self._hidden}}
+
     def raise_refusal(self) -> None:
         """Raises PermissionDenied if the user has no permission for any of the directories, and NoV2Api if there is no
         copy because of it."""
@@ -131,6 +151,10 @@ class Directory:
             self.replace(node.key, None)
         else:
             self._put(node.key, None if event.action in REMOVALS else node.value, node.ttl)
+
+    def files(self) -> dict[str, str]:
+        """A copy of the values, by key."""
+        return self._values.copy()
 
     def load_into(self, view: View, limit: int | None = None) -> None:
         """Gives the news to the view, the oldest first."""

@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping
 from typing import Final, Protocol
 
 from etcdpy.client.aio.client import AsyncClient
-from etcdpy.registry.copy import Copy, Directory, Encode, View
+from etcdpy.registry.copy import Copy, Directory, Encode, Snapshot, View
 from etcdpy.registry.following import Following
 
 log = logging.getLogger(__name__)
@@ -19,7 +19,7 @@ TURN: Final = 10
 
 class ServedView(View, Protocol):
     is_complete: bool
-    """Whether the first copy of the store has arrived."""
+    """Whether it has a whole copy of the store, which may be a restored one."""
 
 
 class Loader:
@@ -48,16 +48,24 @@ class Loader:
         self.copy.connect(etcd.session)
         await asyncio.gather(*(self._follow(etcd, *pair) for pair in self.copy.followings.items()))
 
+    async def restore(self, snapshot: Snapshot) -> None:
+        """Serve an earlier copy until `follow`, which must be running, has read the store."""
+        self.copy.restore(snapshot)
+        for directory in self.copy.followings.values():
+            await load(directory, self._view)
+        self._view.is_complete = True
+        self._note_completion()
+
     async def _follow(self, etcd: AsyncClient, following: Following, directory: Directory) -> None:
         while True:
             await _apply_next(etcd, following)
             await load(directory, self._view)
-            if not self.completed.is_set() and self._is_loaded():
-                self._view.is_complete = True
-                self.completed.set()
+            self._note_completion()
 
-    def _is_loaded(self) -> bool:
-        return self.copy.is_complete and not self.copy.has_news
+    def _note_completion(self) -> None:
+        if not self.completed.is_set() and self.copy.is_complete and not self.copy.has_news:
+            self._view.is_complete = True
+            self.completed.set()
 
 
 async def load(directory: Directory, view: View) -> None:

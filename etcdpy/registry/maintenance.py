@@ -119,6 +119,10 @@ class Marks:
         elif is_removal:  # of the directory, or of one above it
             self.replace(self.directory, None)
 
+    def files(self) -> dict[str, str]:
+        """The marks as the store has them, by key."""
+        return {f"{self.directory}/{quote(name, safe='')}": write_mark(mark) for name, mark in self._marks.items()}
+
     def _name(self, key: str) -> str:
         return unquote(key.removeprefix(f"{self.directory}/"))
 

@@ -14,12 +14,14 @@ from ipaddress import ip_address, ip_network
 from time import monotonic
 from typing import Any, Final
 
-from etcdpy.agent.docker.projects import Projects
+from etcdpy.agent.docker.network import subnets_of
+from etcdpy.agent.docker.projects import scopes_by_address
 from etcdpy.agent.problems import Problem
 from etcdpy.registry.containers.container import Container
 from etcdpy.registry.containers.daemon import FAILURES, Daemon
 from etcdpy.registry.containers.names import COMPOSE, compose_service
 from etcdpy.registry.dns.address import Address
+from etcdpy.registry.dns.scope import Scope
 
 WAIT_SECONDS: Final = 3.0
 """After 4 s, Docker's own resolver asks the next server."""
@@ -29,21 +31,23 @@ MOST_CLIENTS: Final = 1024
 
 
 def is_in_network(address: str, network: Mapping[str, Any]) -> bool:
-    subnets = (one.get("Subnet") for one in (network.get("IPAM") or {}).get("Config") or ())
-    return any(ip_address(address) in ip_network(subnet, strict=False) for subnet in subnets if subnet)
+    return any(ip_address(address) in ip_network(subnet, strict=False) for subnet in subnets_of(network))
 
 
 class Askers:
     def __init__(self, on_new: Callable[[Container], None] = lambda _: None) -> None:
         """`on_new` gets each container of a project once, also if it has not started yet."""
         self._on_new = on_new
-        self.projects = Projects()
+        self.scopes: Mapping[str, Scope] = {}
+        """By the client's address."""
         self._daemon: Daemon | None = None
         self._has_tried_docker = asyncio.Event()
         self.identifying = Problem("can't find the container behind a DNS query", is_normal_at_first=True)
         self._one_request = asyncio.Lock()
         self._running: dict[str, Container] = {}
         """By address, as the registrar knows them."""
+        self._gateways: dict[str, Container] = {}
+        """A container on an overlay network asks from an address on `docker_gwbridge`, which `inspect` omits."""
         self._unlisted: dict[str, Container] = {}
         """By address, those that have asked while they were starting or stopping."""
         self._of_projects: dict[str, Container] = {}
@@ -60,11 +64,12 @@ class Askers:
 
     def show(self, running: Mapping[str, Container]) -> None:
         self._running = {at: one for one in running.values() for at in (*one.addresses.values(), *one.ipv6.values())}
+        self._gateways = {at: one for at, one in self._gateways.items() if running.get(one.id) == one}
         self._strangers -= self._running.keys()
         self._update()
 
     def identify(self, client: str) -> asyncio.Future[None] | None:
-        """None if `projects` is as right for this client as it can be. Otherwise, it is when the result is done."""
+        """None if `scopes` is as right for this client as it can be. Otherwise, it is when the result is done."""
         if self._is_known(client) or monotonic() < self._rests_until:
             return None
         if client not in self._looks and len(self._looks) < MOST_CLIENTS:
@@ -80,7 +85,7 @@ class Askers:
     def _is_known(self, client: str) -> bool:
         """Nothing waits on the default bridge. Docker has no names there, and musl would take the answer of another
         server meanwhile."""
-        if container := self._running.get(client):
+        if container := self._running.get(client) or self._gateways.get(client):
             is_known = container.id in self._of_projects or compose_service(container) is None
         else:
             is_known = client in self._strangers
@@ -111,6 +116,9 @@ class Askers:
             self._note_stranger(client)
         if ids and (container := self._of_projects.get(ids[0])):
             self._unlisted[client] = replace(container, status="", addresses={"": client}, ipv6={})
+        owner = next((one for one in self._running.values() if one.id in ids), None)
+        if owner and client not in self._running:
+            self._gateways[client] = owner
         self._update()
 
     def _note_stranger(self, client: str) -> None:
@@ -130,4 +138,4 @@ class Askers:
         self._unlisted = {
             at: one for at, one in self._unlisted.items() if at not in self._running and one.id in self._of_projects
         }
-        self.projects.update([*self._unlisted.values(), *self._running.values()], self._of_projects.values())
+        self.scopes = scopes_by_address([*self._unlisted.values(), *self._running.values()], self._of_projects.values())

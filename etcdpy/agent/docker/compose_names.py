@@ -5,50 +5,38 @@ those that have no instance."""
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import suppress
-from typing import Final
 
-from etcdpy.agent.directory import Directory, replace_file
-from etcdpy.agent.problems import Problem, best_effort
+from etcdpy.agent.directory import Directory
+from etcdpy.agent.docker.cache_file import CacheFile
 from etcdpy.registry.containers.container import Container
 from etcdpy.registry.containers.names import compose_service
 from etcdpy.registry.dns.wire import encode_labels, encode_name, labels_of
 from etcdpy.registry.dns.zone import remember
 
-SAVE_SECONDS: Final = 5.0
-
 
 class ComposeNames:
-    def __init__(self, directory: Directory) -> None:
+    def __init__(self, directory: Directory, network: str = "") -> None:
         self.names: dict[bytes, None] = {}
         """The zone changes them."""
-        self._directory = directory
-        self.saving = Problem("can't save the names of Compose services")
-        with best_effort("can't read the names of Compose services", OSError), suppress(FileNotFoundError):
-            for line in directory.compose_names.read_bytes().split():
-                with suppress(ValueError):
-                    self.names[encode_labels(line.lower().split(b"."))] = None
-        self._saved = {*self.names}
+        self.file = CacheFile(directory, directory.compose_names, "the names of Compose services", _encode)
+        self._network = network
+        for line in self.file.read().split():
+            with suppress(ValueError):
+                self.names[encode_labels(line.lower().split(b"."))] = None
 
     def reserve(self, container: Container) -> None:
         """Compose creates all containers before it starts the first one, which may ask for the others at once. A
         private service will never be registered, so its name, such as `web.dev`, stays the internet's."""
-        if container.uses_host_ports and (service := compose_service(container)):
+        is_reachable = container.uses_host_ports or self._network in container.networks
+        if is_reachable and (service := compose_service(container)):
             with suppress(ValueError):
                 remember(self.names, encode_name(f"{service.name}.{service.project}"))
 
     async def keep_saving(self) -> None:
         """Never ends."""
-        while True:
-            try:
-                await asyncio.sleep(SAVE_SECONDS)
-            finally:
-                self._save()
+        await self.file.keep_saving(lambda: self.names.copy() or None)
 
-    def _save(self) -> None:
-        with self.saving.attempt(OSError):  # a full disk must not end DNS
-            if self.names.keys() != self._saved and self._directory.state.exists():  # which it doesn't after `leave`
-                lines = (b".".join(labels_of(name)) + b"\n" for name in self.names)
-                replace_file(self._directory.compose_names, b"".join(lines))
-                self._saved = {*self.names}
+
+def _encode(names: dict[bytes, None]) -> bytes:
+    return b"".join(b".".join(labels_of(name)) + b"\n" for name in names)

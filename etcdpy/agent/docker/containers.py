@@ -29,7 +29,7 @@ def witness_of(name: str) -> str:
     return f"agent:{name}"
 
 
-def registrar_of(etcd: AsyncClient, state: State, observer: Show | None) -> Registrar:
+def registrar_of(etcd: AsyncClient, state: State, network: str, observer: Show | None) -> Registrar:
     rules = Rules(
         state.name,
         state.address,
@@ -38,6 +38,7 @@ def registrar_of(etcd: AsyncClient, state: State, observer: Show | None) -> Regi
         naming=Naming.IDENTITY_AND_IMAGE if state.has_image_names else Naming.IDENTITY,
         behind_nat=state.behind_nat,
         witness=witness_of(state.name),
+        network=network,
     )
     return Registrar(etcd, rules, Layout(SERVICES, Format.JSON), observer=observer)
 

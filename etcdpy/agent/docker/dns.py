@@ -7,22 +7,28 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from time import monotonic
 from typing import Any, Final
 
-from etcdpy.agent.directory import Directory, replace_file
+from etcdpy.agent.directory import Directory
 from etcdpy.agent.docker import docker_advice
 from etcdpy.agent.docker.askers import MOST_CLIENTS, Askers, is_in_network
+from etcdpy.agent.docker.cache_file import CacheFile
 from etcdpy.agent.docker.compose_names import ComposeNames
 from etcdpy.agent.docker.containers import docker_url
 from etcdpy.agent.docker.docker_advice import Resolver
-from etcdpy.agent.problems import Problem, best_effort
+from etcdpy.agent.docker.last_known import LastKnown
+from etcdpy.agent.docker.network import SharedNetwork
+from etcdpy.agent.problems import Problem
+from etcdpy.agent.tasks import Tasks
 from etcdpy.registry.containers.container import Container
 from etcdpy.registry.containers.daemon import FAILURES, Daemon, StaleSocket, connect
 from etcdpy.registry.dns.address import PORT, Address
+from etcdpy.registry.dns.scope import Scope
 from etcdpy.registry.dns.server import Server
+from etcdpy.registry.loading import Loader
 from etcdpy.registry.system import address_of_interface
 
 PAUSE_SECONDS: Final = 2.0
@@ -32,20 +38,25 @@ BRIDGE_NAME: Final = "com.docker.network.bridge.name"
 
 
 class DockerDns:
-    def __init__(self, directory: Directory, address: str, chosen: Address | None, say: Callable[[str], None]) -> None:
+    def __init__(
+        self, directory: Directory, address: str, chosen: Address | None, say: Callable[[str], None], network: str = ""
+    ) -> None:
         """`address` is the host's, and `chosen` that of `--dns-listen`. `say` gets each new advice."""
         self.listening = [chosen or Address(address, PORT)]
         """By default, the address of Docker's bridge joins it, which no DHCP server changes."""
-        self.compose_names = ComposeNames(directory)
+        self.compose_names = ComposeNames(directory, network)
+        self.last_known = LastKnown(directory)
+        self.network = SharedNetwork(network)
         self.askers = Askers(self.compose_names.reserve)
-        self._directory, self._address, self._chosen, self._say = directory, address, chosen, say
+        self._address, self._chosen, self._say = address, chosen, say
         self._bridge = ""
         self._advice = ""
         self._has_docker = False
-        self._asked_at = ""
+        self._asked_file = CacheFile[str](
+            directory, directory.asked, "whether containers use this DNS server", str.encode
+        )
+        self._asked_at = self._asked_file.read().decode(errors="replace")
         """The advised address at the time of a container's query. That query proves nothing about another one."""
-        with best_effort("can't read whether containers use this DNS server", OSError), suppress(FileNotFoundError):
-            self._asked_at = directory.asked.read_text(errors="replace")
         self._was_asked = False
         self._bridge_error = ""
         self._clients: set[str] = set()
@@ -57,7 +68,8 @@ class DockerDns:
         self._changed = asyncio.Event()
         self._binding = Problem("can't answer DNS queries on Docker's bridge")
         self._inspecting = Problem("can't inspect Docker's networks and DNS settings", is_normal_at_first=True)
-        self.problems = (self._inspecting, self.askers.identifying, self.compose_names.saving)
+        saving = (self.compose_names.file.saving, self.last_known.file.saving, self._asked_file.saving)
+        self.problems = (self._inspecting, self.askers.identifying, *saving)
 
     @property
     def problem(self) -> str:
@@ -75,15 +87,23 @@ class DockerDns:
         self.askers.show(running)
         self._changed.set()
 
-    def hidden_from(self, client: str) -> Collection[bytes]:
+    def scope_of(self, client: str) -> Scope | None:
         """The server calls it for each query."""
         if not self._was_asked and client not in self._clients and len(self._clients) < MOST_CLIENTS:
             self._clients.add(client)
             self._changed.set()
-        return self.askers.projects.hidden_from(client)
+        return self.askers.scopes.get(client)
 
-    async def run(self, server: Server) -> None:
+    async def run(self, server: Server, loader: Loader) -> None:
         """Never ends."""
+        async with Tasks() as tasks:
+            tasks.start(self.last_known.maintain(loader))
+            tasks.start(self.compose_names.keep_saving())
+            tasks.start(self._asked_file.keep_saving(lambda: self._asked_at or None))
+            tasks.start(self._follow_docker(server))
+            await tasks.ended
+
+    async def _follow_docker(self, server: Server) -> None:
         while True:
             self._has_docker = False
             with suppress(StaleSocket, *FAILURES):  # the registrar reports a daemon that it can't connect to
@@ -130,6 +150,7 @@ class DockerDns:
         self._find_container_among_clients(networks)
         self._has_docker, self._was_asked = True, self._asked_at == str(self._advised)
         await self.askers.refresh(daemon, default)
+        await self.network.inspect(daemon, networks)
         await self._read_settings(daemon)
 
     async def _listen_at(self, bridge: Address, server: Server) -> None:
@@ -151,8 +172,6 @@ class DockerDns:
         is_forwarded = clients and self._seen and not docker_advice.is_usable(self._advised) and self._seen.has_domain
         if is_forwarded or any(not Address(one, 0).is_own for one in inside):
             self._asked_at = str(self._advised)
-            with best_effort("can't record that containers use this DNS server", OSError):
-                replace_file(self._directory.asked, self._asked_at.encode())
 
     async def _read_settings(self, daemon: Daemon) -> None:
         usual = (one for one in self._running.values() if one.addresses and not one.has_own_dns)

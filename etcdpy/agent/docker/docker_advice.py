@@ -98,11 +98,12 @@ def problem(dns: Address, agent: Collection[str], host: Resolver, seen: Resolver
     cure += ", and restart Docker" if host.servers else f", {_ADD_FALLBACK}, and restart Docker"
     if seen and (fault := _fault_in(seen, agent, host)):
         return f"{fault}: {cure}"
-    if was_asked:
+    if was_asked or seen is None:  # without a container, nothing suggests a fault
         return ""
-    firewall = f"let the firewall accept UDP and TCP from Docker's networks to {dns}"
-    knows_servers = seen is not None and DOCKERS_OWN not in seen.servers
-    return f"no query of a container has ever arrived: {firewall}" + ("" if knows_servers else f", {cure}")
+    check = f"let the firewall accept UDP and TCP from Docker's networks to {dns}"
+    if DOCKERS_OWN in seen.servers:
+        check += ", and check that this is Docker's first DNS server"
+    return f"no query of a container has ever arrived: that is normal while they are idle. If lookups fail, {check}"
 
 
 def _fault_in(seen: Resolver, agent: Collection[str], host: Resolver) -> str:

@@ -14,6 +14,8 @@ from etcdpy.agent.protocol.messages import AppName, Prefix
 class Readiness(Response):
     is_ready: bool
     """Whether startup has completed. It stays true during a later outage."""
+    staleness: str = ""
+    """A note for `status` while DNS serves stale entries. Without a quorum, the agent's report can't carry it."""
 
 
 @dataclass(frozen=True)

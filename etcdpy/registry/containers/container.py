@@ -64,6 +64,8 @@ class Container:
     """Its further names in its networks."""
     uses_host_ports: bool = field(default=False, compare=False)
     """By its settings. `ports` tells that only while it runs."""
+    networks: frozenset[str] = field(default=frozenset(), compare=False)
+    """The names of its networks. Unlike `addresses`, they are known before it starts."""
 
     @property
     def has_unnamed_image(self) -> bool:
@@ -166,6 +168,7 @@ def read_container(inspected: Mapping[str, Any]) -> Container:
         has_own_dns=_has_own_dns(inspected),
         aliases=frozenset(_text(alias) for listed in aliases if isinstance(listed, list) for alias in listed),
         uses_host_ports=bool(host.get("PortBindings") or host.get("PublishAllPorts") or mode == "host"),
+        networks=frozenset(networks),
     )
 
 

@@ -31,6 +31,8 @@ log = logging.getLogger(__name__)
 ENDS: Final = ("die", "died")
 """Before version 4.4, Podman's filter knows only the second word."""
 EVENTS: Final = ("start", *ENDS, "kill", "pause", "unpause", "health_status", "rename", "connect", "disconnect")
+INVENTORY_EVENTS: Final = ("create", "destroy")
+"""These change no running container, but an observer may also track stopped containers and networks."""
 EVENT_BYTES: Final = 1 << 30
 """An event is one line with all labels of its container. aiohttp refuses lines that are too long for its buffer."""
 ANSWER_SECONDS: Final = 15.0
@@ -172,6 +174,11 @@ class Daemon:
             return await self._docker.networks.list()
         return []
 
+    async def may_be_in_swarm(self) -> bool:
+        """Whether the daemon is part of a swarm. Also true if a socket proxy forbids the question."""
+        info = await _info(self._docker)
+        return info is None or bool((info.get("Swarm") or {}).get("NodeID"))
+
     async def attached(self, network: str) -> dict[str, str]:
         """The ids of a network's containers, by address. Unlike their list, it has each before its program runs."""
         endpoints = (await DockerNetwork(self._docker, network).show()).get("Containers") or {}
@@ -206,7 +213,7 @@ class Daemon:
 
         It subscribes to the events before it reads the containers, so that it misses nothing. Earlier events
         tell which containers are being stopped."""
-        filters = json.dumps({"type": ["container", "network"], "event": EVENTS})
+        filters = json.dumps({"type": ["container", "network"], "event": EVENTS + INVENTORY_EVENTS})
         events = self._docker.events.subscribe(create_task=False)
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
@@ -289,7 +296,9 @@ class Daemon:
             id, attributes = actor.get("ID"), actor.get("Attributes") or {}
             if event.get("Type") == "network":
                 id = attributes.get("container") or id
-            if id:
+            if event.get("Action") in INVENTORY_EVENTS:
+                self._changed.set()
+            elif id:
                 sent_at = event["time"].timestamp() if "time" in event else math.inf
                 self._apply(event.get("Action", ""), id, attributes, sent_at)
         raise ConnectionError("the Docker daemon has closed the connection")

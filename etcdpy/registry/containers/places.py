@@ -44,6 +44,12 @@ def place_of(
     return _own(neighbour or container, port.number, network) if neighbour or internal else None
 
 
+def shared_place(container: Container, containers: Mapping[str, Container], network: str) -> Place | None:
+    """The container's address on a network that spans the hosts, without a port. None if it isn't attached."""
+    owner = containers.get(container.network_mode.removeprefix("container:"), container)
+    return _own(owner, 0, network) if network in owner.addresses else None
+
+
 def _published(port: Port, host: str) -> Place:
     """Prefers a binding that includes the host's address, and then one on another address of the host."""
     own = _ip(host)

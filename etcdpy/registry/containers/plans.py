@@ -44,6 +44,8 @@ def read_plan(settings: Settings, instance: Instance, warn: Callable[[str], None
         return None
     if kind in REFUSED:
         raise ValueError(f"{settings.key(kind)} {REFUSED[kind]}")
+    if not instance.port:
+        raise ValueError(f"{settings.key(kind)} needs a port. Start the container with --expose PORT")
     if not has_tcp:
         warn(f"{settings.key(kind)} is ignored for the port {instance.port}/{instance.protocol}: checks need TCP")
         return None

@@ -183,7 +183,7 @@ class Registrar:
 
     async def _update(self) -> None:
         self._changed.clear()
-        host = self._rules.address if self._rules.internal else ""
+        host = self._rules.address if self._rules.internal or self._rules.network else ""
         await self._entries.update(self._services(), witnesses=self._witnesses()[:WITNESSES], host=host)
 
     def _claims_name(self, daemon: Daemon) -> str:

@@ -13,7 +13,7 @@ from etcdpy.registry.containers import traefik
 from etcdpy.registry.containers.container import Container, Port
 from etcdpy.registry.containers.ignored import ignored_settings
 from etcdpy.registry.containers.names import Naming, names_of, relative
-from etcdpy.registry.containers.places import Place, place_of
+from etcdpy.registry.containers.places import Place, place_of, shared_place
 from etcdpy.registry.containers.plans import Plan, read_plan
 from etcdpy.registry.containers.settings import ContainerSettings, Settings
 from etcdpy.registry.formats import id_with
@@ -30,6 +30,8 @@ MOST_CHECKS: Final = 32
 """For one container. Each check has a thread."""
 MOST_CHARACTERS: Final = 1 << 20
 """In the tags and attributes of all instances of one container."""
+NO_PORT: Final = Port(0)
+"""Gives an entry, and thus names, to a container on the shared network that exposes no port."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +65,8 @@ class Rules:
     """The address that the host itself has, if NAT leads from `address` to it."""
     witness: str = ""
     """Stands for this host in its claims, whatever its address and its containers are."""
+    network: str = ""
+    """A Docker network that spans the hosts. Its containers are registered with their own address and ports."""
 
 
 class _Service(NamedTuple):
@@ -248,6 +252,8 @@ def _places(
     if traefik.PREFIX in rules.label_tags:
         ports |= {one: Port(*one) for one in traefik.named_ports(container.labels).values() if one not in ports}
         network = next(filter(None, map(container.labels.get, traefik.NETWORK_LABELS)), "")
+    if shared := shared_place(container, containers, rules.network):
+        return {port: shared._replace(port=port.number) for port in ports.values() or [NO_PORT]}
     labelled = container.labels.get(rules.address_label, "").partition("/")[0]  # without a subnet, as in `10.0.0.1/24`
     places = {}
     for port in ports.values():
@@ -273,7 +279,7 @@ def _label_tags(
     common = [f"{label}={value}" for label, value in sorted(container.labels.items()) if label.startswith(prefixes)]
     routed = {}
     if traefik.PREFIX in rules.label_tags:
-        numbers = {(port.number, port.protocol): place.port for port, place in places.items()}
+        numbers = {(port.number, port.protocol): place.port for port, place in places.items() if port != NO_PORT}
         is_named = any(settings.of(port.number).get("name") for port in places)
         try:
             routed = traefik.tags_by_port(container.labels, numbers, is_named=is_named, warn=warn)

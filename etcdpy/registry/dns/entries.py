@@ -146,8 +146,10 @@ class Encoder:
         service = read_service(path, value, all=self._all, instance=instance)
         in_project = [bid.name for bid in bids if bid.reason is Reason.COMPOSE and "." in bid.name]
         entry: dict[bytes, Records] = dict.fromkeys(self._encoded(in_project), InProject())
-        if service is None or not (maintenance is None or self._all):
+        if not (maintenance is None or self._all):
             return entry
+        if service is None:
+            return entry | self._container_names(instance, ipv6, lost) if instance else entry
         ttl = self._ttl_of(service, key_ttl)
         records: dict[int, list[bytes]] = {} if service.group is None else SkyRecords(service.group, len(path))
         records[TXT] = [*_text_records(service.texts, ttl)]
@@ -163,7 +165,9 @@ class Encoder:
         where = address_record(address, ttl) if address else record(CNAME, ttl, host)
         target = self._target(path, service, host)
         records[kind_of(where)] = [where]
-        records[SRV] = [service_record(service.priority, service.weight, service.port, target, ttl)]
+        is_portless = instance and instance.bids and not service.port  # an agent's container without `EXPOSE`
+        srv = service_record(service.priority, service.weight, service.port, target, ttl)
+        records[SRV] = [] if is_portless else [srv]
         second = _ip_address(ipv6) if ipv6 and isinstance(address, IPv4Address) else None
         if isinstance(second, IPv6Address):
             records[AAAA] = [address_record(second, ttl)]
@@ -193,6 +197,16 @@ class Encoder:
                 pointer = record(PTR, self._ttl_of(service, key_ttl), encode_name(service.host))
                 return {encode_name(".".join(reversed(path)) + ".arpa"): {PTR: [pointer]}}
         return {}
+
+    def _container_names(self, instance: Instance, ipv6: str, lost: Collection[str]) -> dict[bytes, Records]:
+        """The address records of a critical container under its own name, unless that also names its service. The nodes
+        of a database must find each other before they can become healthy."""
+        own = {bid.name.lower() for bid in instance.bids if bid.reason is Reason.ALIAS}
+        of_service = {bid.name.lower() for bid in instance.bids if bid.reason is not Reason.ALIAS}
+        addresses = (_ip_address(ipv6), _ip_address(instance.address))
+        records = [address_record(address, self._ttl) for address in addresses if address]
+        names = self._encoded(own.difference(of_service, lost))
+        return dict.fromkeys(names, Secondary({kind_of(one): [one] for one in records}))
 
     def _ttl_of(self, service: Service, key_ttl: int | None) -> int:
         """A record's own TTL is at most that of its key, as in SkyDNS."""

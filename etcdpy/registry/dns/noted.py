@@ -11,9 +11,10 @@ from etcdpy.registry.containers.leftovers import DIRECTORY, claims_in
 from etcdpy.registry.containers.notes import read_notes
 from etcdpy.registry.copy import Encode
 from etcdpy.registry.dns.entries import Encoder, bids_in_dns
+from etcdpy.registry.dns.wire import labels_of
 from etcdpy.registry.dns.zone import Entry, Zone
 from etcdpy.registry.formats import read
-from etcdpy.registry.instance import Notes, with_port
+from etcdpy.registry.instance import Notes, Reason, with_port
 from etcdpy.registry.naming import Owners
 
 
@@ -70,6 +71,17 @@ class NotedZone:
             for heir in self._owners.put(key, ()):
                 self._encode(heir)
 
+    def is_chosen(self, name: bytes) -> bool:
+        """Whether a user gave this short name to the service that owns it, as with `SERVICE_NAME`."""
+        found = self._zone.find_short(name)
+        stored = self._stored.get(next(iter(found.entries), "")) if found else None
+        if stored is None:
+            return False
+        path, value, _ = stored
+        text = b".".join(labels_of(name)).decode(errors="replace")
+        bids = bids_in_dns(path, read("/".join(path[:-1]), path[-1], value))
+        return any(bid.name.lower() == text and bid.reason in (Reason.CHOSEN, Reason.UNSTATED) for bid in bids)
+
     def _put_notes(self, registrar: str, new: dict[tuple[str, str], Notes]) -> None:
         old = self._of_registrar.pop(registrar, {})
         if new:
@@ -94,7 +106,8 @@ class NotedZone:
         for rival in self._owners.put(key, bids):
             self._encode(rival)
         lost = self._owners.lost_by(key)
-        self._zone.put(key, encode(path, value, instance=instance, ipv6=notes.ipv6, bids=bids, lost=lost))
+        entry = encode(path, value, instance=instance, ipv6=notes.ipv6, bids=bids, lost=lost)
+        self._zone.put(key, entry, [bid.name.lower() for bid in bids])
 
 
 def _read_claims(below: str, path: Sequence[str], value: str, **_: object) -> _Registrar:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 from asyncio import Future
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from etcdpy.registry.dns.answer import Answer
@@ -28,6 +28,7 @@ from etcdpy.registry.dns.query import (
     read_query,
     refusal,
 )
+from etcdpy.registry.dns.scope import Scope
 from etcdpy.registry.dns.wire import ANY, HEADER_BYTES, IN, OPT
 from etcdpy.registry.dns.zone import Zone
 
@@ -57,11 +58,17 @@ class Later(NamedTuple):
 
 class Responder:
     """`forwards` tells whether there are other servers for names outside the domain. `refresh` gets the name of a query
-    without a kept answer, and returns a read if the answer must wait for it."""
+    without a kept answer, and returns a read if the answer must wait for it. `is_chosen` is for `Scope.resolve`."""
 
     def __init__(
-        self, zone: Zone, *, forwards: bool, refresh: Callable[[bytes], Future[None] | None] = lambda _: None
+        self,
+        zone: Zone,
+        *,
+        forwards: bool,
+        refresh: Callable[[bytes], Future[None] | None] = lambda _: None,
+        is_chosen: Callable[[bytes], bool] = lambda _: False,
     ) -> None:
+        self._is_chosen = is_chosen
         self._zone = zone
         self._refresh = refresh
         self._names = zone.names
@@ -81,10 +88,24 @@ class Responder:
         """Returns None for a packet that gets no response. `limit` is the largest one for a client without EDNS."""
         return self._kept(packet, limit) or self._kept_with_edns(packet, limit) or self._respond(packet, limit)
 
-    def respond_without(self, hidden: Collection[bytes], packet: bytes, limit: int) -> bytes | Outside | Later | None:
-        """For a client that must not find these names in the zone."""
-        name = packet[HEADER_BYTES : packet.find(b"\0", HEADER_BYTES) + 1].lower()
-        return self._respond(packet, limit, is_hidden=True) if name in hidden else self.respond(packet, limit)
+    def respond_in(self, scope: Scope, packet: bytes, limit: int) -> bytes | Outside | Later | None:
+        """Respond to a container of a Compose project."""
+        name = self._short_name(packet)
+        meant = scope.resolve(name, self._zone, self._is_chosen)
+        if meant == name:
+            return self.respond(packet, limit)
+        return self._respond(packet, limit, is_hidden=meant is None, compose_name=meant)
+
+    def depends_on_client(self, packet: bytes) -> bool:
+        """Whether the name has at most two labels before the domain. A new client's project decides what `api` means,
+        and tells the zone that `api.shop` is not the internet's."""
+        rest = self._short_name(packet)
+        for _ in range(2):
+            rest = rest[1 + rest[0] :] if rest else rest
+        return len(rest) <= 1
+
+    def _short_name(self, packet: bytes) -> bytes:
+        return self._zone.without_domain(packet[HEADER_BYTES : packet.find(b"\0", HEADER_BYTES) + 1].lower())
 
     def resume(self, later: Later, limit: int) -> bytes | Outside:
         return self._answer(later.query, limit)
@@ -113,7 +134,9 @@ class Responder:
         count = int.from_bytes(found[10:HEADER_BYTES]) + 1
         return found[:10] + count.to_bytes(2) + found[HEADER_BYTES:] + PLAIN_OPT
 
-    def _respond(self, packet: bytes, limit: int, *, is_hidden: bool = False) -> bytes | Outside | Later | None:
+    def _respond(
+        self, packet: bytes, limit: int, *, is_hidden: bool = False, compose_name: bytes | None = None
+    ) -> bytes | Outside | Later | None:
         if len(packet) < HEADER_BYTES or int.from_bytes(packet[2:4]) & IS_RESPONSE:
             return None  # an answer to a response could begin an endless exchange between two servers
         if int.from_bytes(packet[2:4]) & OPCODE:
@@ -126,17 +149,22 @@ class Responder:
             return query.respond(NOTHING, NXDOMAIN, self._flags | IS_AUTHORITATIVE, limit)
         if is_hidden:
             return Outside(query)
+        if compose_name:
+            return self._answer(query, limit, compose_name)
         read = self._refresh(query.name)
         return Later(query, read) if read else self._answer(query, limit)
 
-    def _answer(self, query: Query, limit: int) -> bytes | Outside:
+    def _answer(self, query: Query, limit: int, compose_name: bytes | None = None) -> bytes | Outside:
         if query.version:
             return query.respond(NOTHING, BADVERS, self._flags, limit)
         if query.klass != IN or query.kind == OPT or query.kind in TRANSFERS:
             return query.respond(NOTHING, REFUSED, self._flags, limit)
         if not self._zone.is_complete and self._zone.contains(query.name):
             return query.respond(NOTHING, SERVFAIL, self._flags, limit)
-        answer = self._zone.answer(query.name, query.kind)
+        if compose_name:
+            answer = self._zone.answer_plain(compose_name, query.kind)
+        else:
+            answer = self._zone.answer(query.name, query.kind)
         if answer is None and self._forwards:  # only then can this server be a container's resolver
             answer = self._zone.answer_plain(query.name, query.kind)
             if answer is None:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final, TypeVar
 
 from etcdpy.registry.dns.address import Address
@@ -13,7 +14,8 @@ from etcdpy.registry.dns.client_limit import ClientLimit
 from etcdpy.registry.dns.forwarding import Forwarder
 from etcdpy.registry.dns.query import NOTHING, PLAIN_UDP_BYTES, REFUSED, UDP_BYTES
 from etcdpy.registry.dns.responder import Later, Outside, Responder
-from etcdpy.registry.dns.wire import TCP_BYTES, labels_of
+from etcdpy.registry.dns.scope import Scope
+from etcdpy.registry.dns.wire import TCP_BYTES
 
 BURST: Final = 100
 """After this number of packets, the other ports have a turn."""
@@ -27,9 +29,6 @@ CONNECTIONS: Final = 1_000
 
 WAITING: Final = 1_000
 """The largest number of queries that wait until their clients are known. Clients repeat the others."""
-
-ANSWERS: Final = slice(6, 8)
-"""The place of their number in a response."""
 
 ANCILLARY_BYTES: Final = 64
 IP_PKTINFO: Final = 8
@@ -45,18 +44,19 @@ class Server:
         forwarder: Forwarder | None,
         limit: ClientLimit | None,
         forwards_for: Callable[[str], bool] = lambda _: True,
-        hidden_from: Callable[[str], Collection[bytes]] | None = None,
+        scope_of: Callable[[str], Scope | None] | None = None,
         identify: Callable[[str], asyncio.Future[None] | None] | None = None,
     ) -> None:
-        """`forwards_for` gets a client's address. The others get only the names of the domain. `hidden_from` gives the
-        names that the zone doesn't have for a client. They are certain after the future from `identify`, if any."""
+        """`forwards_for` gets a client's address. The others get only the names of the domain. `scope_of` gives a
+        client's Compose project, which is certain after the future from `identify`, if any."""
         self.queries = 0
         """The number of packets that have arrived. The next two count some of them."""
         self.forwarded = 0
         self.limited = 0
         self._respond = responder.respond
-        self._respond_without = responder.respond_without
-        self._hidden_from = hidden_from
+        self._respond_in = responder.respond_in
+        self._depends_on_client = responder.depends_on_client
+        self._scope_of = scope_of
         self._identify = identify
         self._waiting = 0
         self._resume = responder.resume
@@ -135,28 +135,28 @@ class Server:
         if self._limit is not None and not self._limit.allows(host):
             self.limited += 1
             return
-        hidden = self._hidden_from(host) if self._hidden_from else None
-        response = self._respond_without(hidden, packet, limit) if hidden else self._respond(packet, limit)
+        if self._identify and self._depends_on_client(packet) and (known := self._identify(host)):
+            self._reply_after(known, partial(self._reply, packet, host, limit, send, client))
+        else:
+            self._reply(packet, host, limit, send, client)
+
+    def _reply(
+        self, packet: bytes, host: str, limit: int, send: Callable[[bytes, Client], None], client: Client
+    ) -> None:
+        scope = self._scope_of(host) if self._scope_of else None
+        response = self._respond_in(scope, packet, limit) if scope else self._respond(packet, limit)
         if isinstance(response, bytes):
-            if self._identify and (hidden or response[ANSWERS] != b"\0\0") and (known := self._identify(host)):
-                self._answer_after(known, packet, host, limit, lambda response: send(response, client))
-            else:
-                send(response, client)
+            send(response, client)
         elif isinstance(response, Outside) and response.alias is None and not self._forwards_for(host):
             send(response.query.respond(NOTHING, REFUSED, 0, limit), client)
-        elif self._identify and _may_be_compose_name(response) and (known := self._identify(host)):
-            self._answer_after(known, packet, host, limit, lambda response: send(response, client))
         elif response is not None:
             self._complete(response, limit, lambda response: send(response, client))
 
-    def _answer_after(
-        self, known: asyncio.Future[None], packet: bytes, host: str, limit: int, send: Callable[[bytes], None]
-    ) -> None:
+    def _reply_after(self, known: asyncio.Future[None], reply: Callable[[], None]) -> None:
         def answer(_: object) -> None:
             self._waiting -= 1
-            hidden = self._hidden_from(host) if self._hidden_from else ()
-            if not known.cancelled() and (response := self._respond_without(hidden, packet, limit)):
-                self._complete(response, limit, send)
+            if not known.cancelled():
+                reply()
 
         if self._waiting < WAITING:
             self._waiting += 1
@@ -190,11 +190,6 @@ class _AnyAddress:
     def sendto(self, response: bytes, client: tuple[str, Any, Any]) -> None:
         _, address, destination = client
         self._port.sendmsg([response], destination, 0, address)
-
-
-def _may_be_compose_name(response: Outside | Later | None) -> bool:
-    """With a new client's project, the zone also learns that names such as `api.shop` are not the internet's."""
-    return isinstance(response, Outside) and len(labels_of(response.query.name)) == 2
 
 
 def _bound(address: Address, kind: socket.SocketKind) -> socket.socket:

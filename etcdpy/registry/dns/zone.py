@@ -175,7 +175,10 @@ class Zone:
         self._entries: dict[str, Entry] = {}
         self._patterns: dict[tuple[bytes, ...], Name] = {}
         """What queries with wildcards have found since the last change."""
-        server = encode_name(f"ns.{ADDRESSES}.{domain}" if is_search_domain else f"ns.{domain}")
+        self._server_label = f"ns.{ADDRESSES}" if is_search_domain else "ns"
+        self._server_rivals: set[str] = set()
+        """The keys of the entries that want this server's name, whatever their health."""
+        server = encode_name(f"{self._server_label}.{domain}")
         negative = min(ttl, NEGATIVE_SECONDS)
         numbers = struct.pack(">5I", serial, 3600, 600, 86400, negative)
         authority = record(SOA, negative, server + encode_name(f"hostmaster.{domain}") + numbers)
@@ -191,14 +194,13 @@ class Zone:
 
     def _put_own(self) -> None:
         """This server is called `ns`. In a search domain, and while a service has this name, it is `ns.addr`."""
-        found = self.names.get(self._server)
-        is_taken = found is not None and any(key != OWN for key in found.entries)
-        server = self._server.removesuffix(self._domain) + self._of_addresses if is_taken else self._server
+        server = self._server.removesuffix(self._domain) + self._of_addresses if self._server_rivals else self._server
         apex = {SOA: [self._authority], NS: [record(NS, self._ttl, server)]}
         self.put(OWN, {self._domain: apex, server: self._own_addresses})
 
-    def put(self, key: str, entry: Entry | None) -> None:
-        """Replaces the entry of the key. None or an empty one removes it."""
+    def put(self, key: str, entry: Entry | None, wanted: Container[str] = ()) -> None:
+        """Replaces the entry of the key. None or an empty one removes it. `wanted` has the names that it bids for,
+        without the domain, including those for which it has no records at present."""
         entry = entry or {}
         self._patterns.clear()
         old = self._entries.pop(key, {})
@@ -216,7 +218,9 @@ class Zone:
             del found.entries[key]
             found.answers.clear()
             self._prune(name)
-        if key != OWN and (self._server in entry) != (self._server in old):
+        is_rival = key != OWN and (self._server in entry or self._server_label in wanted)
+        if is_rival != (key in self._server_rivals):
+            self._server_rivals ^= {key}
             self._put_own()
 
     def forget_answers(self, name: bytes) -> None:
@@ -225,6 +229,18 @@ class Zone:
 
     def contains(self, name: bytes) -> bool:
         return name.endswith(self._domain) and labels_of(name)[-len(self._labels) :] == self._labels
+
+    def without_domain(self, name: bytes) -> bytes:
+        """`web` for both `web.DOMAIN` and `web`."""
+        return name.removesuffix(self._domain) + b"\0" if name.endswith(self._domain) else name
+
+    def find_short(self, name: bytes) -> Name | None:
+        """Look up a name that lacks the domain."""
+        return self.names.get(name[:-1] + self._domain)
+
+    def remembers(self, compose_name: bytes) -> bool:
+        """Whether a name such as `api.shop` is known as that of a Compose service, even without an instance."""
+        return compose_name in self._compose_names
 
     def answer(self, name: bytes, kind: int) -> Answer | None:
         """Returns None for a name outside the domain, unless it is the reverse name of a known address."""
@@ -267,7 +283,7 @@ class Zone:
 
         A service may be named like a top-level domain, such as `app`. Those have no addresses, but an alias or any
         other type of record would hide theirs."""
-        found = self.names.get(name[:-1] + self._domain)
+        found = self.find_short(name)
         is_compose_name = name in self._compose_names or (found is not None and found.is_in_project)
         if not is_compose_name and not (found and found.entries and kind in (A, AAAA) and len(labels_of(name)) == 1):
             return None
@@ -281,7 +297,7 @@ class Zone:
         """The addresses of `blog.web.1.DOMAIN` for `blog.web.1`, or None. glibc adds the search domain if no other
         server has such a name, but musl never does. Other servers go first, so that a container named `example.org`
         doesn't take that site from all others."""
-        found = self.names.get(name[:-1] + self._domain)
+        found = self.find_short(name)
         if not (found and kind in (A, AAAA) and self.is_complete and (found.records(A) or found.records(AAAA))):
             return None
         records = [SAME_NAME + one for one in found.records(kind)]

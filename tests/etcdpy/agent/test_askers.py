@@ -31,13 +31,27 @@ def test_a_container_that_the_registrar_does_not_know_is_identified_and_so_is_th
         known = askers.identify(INSIDE)
         askers.use(docker := Docker())
         await known
-        assert encode_name("redis") in askers.projects.hidden_from(INSIDE)
-        assert encode_name("shop-redis-1") not in askers.projects.hidden_from(INSIDE)
+        assert encode_name("redis") in askers.scopes[INSIDE].is_private
+        assert encode_name("shop-redis-1") not in askers.scopes[INSIDE].is_private
         docker.holder = "in-no-project"
         await askers.identify(INSIDE)
-        assert not askers.projects.hidden_from(INSIDE)
+        assert INSIDE not in askers.scopes
         await askers.identify(OUTSIDE)
         assert askers.identify(OUTSIDE) is None
+
+    asyncio.run(scenario())
+
+
+def test_a_container_on_an_overlay_network_is_identified_once_by_its_gateway_address():
+    async def scenario():
+        askers = Askers()
+        askers.use(Docker())
+        app = Container("app", "shop-app-1", "image", addresses={"mesh": "10.0.1.2"}, labels=compose("shop", "app"))
+        askers.show({"app": app})
+        await askers.identify(INSIDE)
+        assert (askers.identify(INSIDE), askers.scopes[INSIDE].project) == (None, encode_name("shop"))
+        askers.show({})
+        assert askers.identify(INSIDE) is not None
 
     asyncio.run(scenario())
 

@@ -1,4 +1,4 @@
-"""The advice for Docker's DNS, and a project's own names. tests/docker/test_agent_names.py has real containers."""
+"""The advice for Docker's DNS. tests/docker/test_agent_names.py has real containers."""
 
 import json
 import re
@@ -6,12 +6,8 @@ import re
 import pytest
 
 from etcdpy.agent.docker.docker_advice import Resolver, advice, problem, resolver_of_host
-from etcdpy.agent.docker.projects import Projects
-from etcdpy.registry.containers.container import Container, Port
 from etcdpy.registry.dns import upstreams
 from etcdpy.registry.dns.address import Address
-from etcdpy.registry.dns.wire import encode_name
-from tests.etcdpy.registry.test_naming import compose
 
 BRIDGE, OWN, HOST = Address("172.17.0.1", 53), {"172.17.0.1", "10.0.0.1"}, Resolver(("10.0.0.53",), ("corp.test",))
 
@@ -46,7 +42,7 @@ def test_an_address_that_containers_cannot_ask_is_never_advised(place):
         ("10.0.0.1", "services.internal", True, "containers resolve nothing.*10.0.0.53.*"),
         ("127.0.0.11", "services.internal", True, "containers lack the host's search domain corp.test.*"),
         ("172.17.0.1 10.0.0.53", "services.internal corp.test", False, "no query.*firewall.*172.17.0.1:53"),
-        ("127.0.0.11", "services.internal corp.test", False, "no query.*firewall.*daemon.json.*"),
+        ("127.0.0.11", "services.internal corp.test", False, "no query.*firewall.*first DNS server"),
         ("172.17.0.1 10.0.0.53", "services.internal corp.test", True, ""),
     ],
 )
@@ -55,27 +51,7 @@ def test_status_names_the_fault_and_its_cure(servers, search, was_asked, note):
     assert re.fullmatch(note, problem(BRIDGE, OWN, HOST, seen, was_asked=was_asked))
 
 
-def test_only_a_projects_own_containers_miss_the_clusters_answer_for_its_services():
-    def container(address, labels):
-        return Container(address, "name", "image", addresses={"net": address}, labels=labels)
-
-    def hidden(client):
-        return {one for one in ("redis", "db", "queue", "web") if encode_name(one) in projects.hidden_from(client)}
-
-    app = container("1", compose("shop", "web", depends_on="queue:service_started:false") | {"SERVICE_NAME": "web"})
-    projects, other = Projects(), container("2", compose("blog", "app"))
-    projects.update([app, other, container("3", compose("shop", "redis"))], [container("", compose("shop", "db"))])
-    projects.update([app, other])
-    assert [*map(hidden, "123")] == [{"redis", "db", "queue"}, set(), set()]
-    projects.update([])
-    projects.update([app])
-    assert hidden("1") == {"queue"}
-
-
-def test_a_project_finds_a_container_name_in_the_cluster_only_while_its_own_container_is_registered():
-    app = Container("1", "shop-app-1", "image", addresses={"net": "1"}, labels=compose("shop", "app"))
-    db = Container("2", "postgres", "image", ports=(Port(80, "tcp", (("", 80),)),), labels=compose("shop", "db"))
-    projects = Projects()
-    for running in ([app, db], [app]):
-        projects.update(running)
-        assert (encode_name("postgres") in projects.hidden_from("1")) == (db not in running)
+def test_an_idle_host_is_not_told_to_edit_dockers_settings():
+    assert problem(BRIDGE, OWN, HOST, None, was_asked=False) == ""
+    quiet = Resolver(("127.0.0.11",), ("services.internal", "corp.test"))
+    assert "daemon.json" not in problem(BRIDGE, OWN, HOST, quiet, was_asked=False)

@@ -13,21 +13,28 @@ from etcdpy.registry.dns.server import Server
 from etcdpy.registry.dns.zone import Zone
 from etcdpy.registry.formats import DOMAIN
 from tests.etcdpy.agent.test_askers import INSIDE, Docker
-from tests.etcdpy.registry.test_naming import compose
+from tests.etcdpy.registry.test_naming import Readers, compose, on
 
 
 class Created(Docker):
     async def labelled(self, *_):
-        settings = {"app": {}, "redis": {"PortBindings": {"6379/tcp": [{"HostPort": ""}]}}}
+        settings = {"app": {}, "db": {}, "redis": {"PortBindings": {"6379/tcp": [{"HostPort": ""}]}}}
         return {
-            id: read_container({"Id": id, "Config": {"Labels": compose("shop", id)}, "HostConfig": host})
+            id: read_container(
+                {
+                    "Id": id,
+                    "Config": {"Labels": compose("shop", id)},
+                    "HostConfig": host,
+                    "NetworkSettings": {"Networks": {"mesh" if id == "db" else "own": {}}},
+                }
+            )
             for id, host in settings.items()
         }
 
 
 def test_a_compose_name_is_the_clusters_as_soon_as_its_container_is_created(tmp_path):
     async def is_forwarded(name):
-        docker = DockerDns(Directory(tmp_path), "192.0.2.1", None, print)
+        docker = DockerDns(Directory(tmp_path), "192.0.2.1", None, print, "mesh")
         docker.askers.use(Created())
         zone = Zone(DOMAIN, serial=1, ttl=5, compose_names=docker.compose_names.names)
         zone.is_complete, result = True, asyncio.Future()
@@ -38,4 +45,18 @@ def test_a_compose_name_is_the_clusters_as_soon_as_its_container_is_created(tmp_
         return await result
 
     assert not asyncio.run(is_forwarded("redis.shop"))
+    assert not asyncio.run(is_forwarded("db.shop"))
     assert asyncio.run(is_forwarded("app.shop"))
+
+
+def test_the_first_lookup_of_a_bare_name_waits_until_the_project_is_known(tmp_path):
+    async def look_up(name):
+        docker, result = DockerDns(Directory(tmp_path), "192.0.2.1", None, print), asyncio.Future()
+        docker.askers.use(Created())
+        responder = Responder(Readers(on(2, "shop-api-1", **compose("shop", "api"))).zone, forwards=True)
+        server = Server(responder, None, None, scope_of=docker.scope_of, identify=docker.askers.identify)
+        query = dns.message.make_query(name, "A").to_wire()
+        server._answer(query, INSIDE, 512, lambda response, _: result.set_result(response), None)
+        return dns.message.from_wire(await result).answer[0][0].address
+
+    assert asyncio.run(look_up("api")) == asyncio.run(look_up(f"api.{DOMAIN}")) == "10.0.0.2"

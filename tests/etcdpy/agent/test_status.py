@@ -96,3 +96,9 @@ def test_a_new_host_that_nobody_reaches_may_be_behind_nat(own_probe):
     members, hosts = [member(1), member(2, has_started=False, is_learner=True)], [Host("", 0, 1, "new", "10.0.0.2")]
     _, row = status_of(Facts(hosts, members, up(1), {"new": {}}, probes, max(probes))).hosts
     assert "--advertise-address" in row.notes[-1]
+
+
+def test_two_hosts_must_not_use_the_same_subnet_for_the_shared_network():
+    reports = {"m1": {"subnet": "172.18.0.0/16"}, "m2": {"subnet": "172.18.0.0/16"}, "m3": {}, "m4": {"subnet": ""}}
+    rows = status_of(Facts([], [*map(member, (1, 2, 3, 4))], up(4), reports)).hosts
+    assert [row.name for row in rows if "172.18.0.0/16, as on m1" in str(row.notes)] == ["m2"]

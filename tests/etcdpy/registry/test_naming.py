@@ -52,12 +52,14 @@ class Readers:
         return {int(one.address.rpartition(".")[2]) for records in answer for one in records}
 
     def hosts(self, name):
-        """DNS and the catalog must agree."""
+        """DNS and the catalog must agree, except that DNS also resolves a critical container's own name."""
         listed = [one.instance for one in self.catalog.listings(name)]
         found = self.in_dns(f"{name}.{DOMAIN}")
-        assert found == {int(one.host[1:]) for one in listed if one.health == "passing"}
+        own = [one for one in listed if {bid.reason for bid in one.bids if bid.name == name} == {"alias"}]
+        passing = {int(one.host[1:]) for one in listed if one.health == "passing"}
+        assert found == passing | {int(one.host[1:]) for one in own if one.maintenance is None}
         assert {one.name.lower() for one in listed} <= {name.lower()}
-        return found
+        return passing
 
 
 def test_the_image_names_nothing():
