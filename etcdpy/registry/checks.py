@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
+import socket
 import ssl
 import tempfile
 import time
@@ -41,10 +42,18 @@ IN_TARGET: Final = "/?&=%+,;:@!$'()*~"
 """The characters of a path and a query that need no escape."""
 
 POLL_SECONDS: Final = 0.02
+PROBE_SECONDS: Final = 0.2
 
 
 class CheckFailed(Exception):
-    """The instance did not pass this check."""
+    """The instance did not pass this check.
+
+    The message is for the local log. `reason` is published in the registry, so it must not contain a command, a query
+    string or any output of the service: these may include secrets."""
+
+    def __init__(self, message: str, reason: str | None = None) -> None:
+        super().__init__(message)
+        self.reason = reason or message
 
 
 def make_check(text: str | None, instance: Instance, *, method: str = "GET", verify: bool = False) -> Check:
@@ -64,6 +73,31 @@ def make_check(text: str | None, instance: Instance, *, method: str = "GET", ver
     if kind == "exec" and argument.strip():
         return partial(_execute, argument)
     raise ValueError(f"check {text!r}: expected {KINDS}")
+
+
+def loopback_hint(address: str, port: int) -> str:
+    """Return advice if a program on this host accepts connections on loopback, but refuses them at `address`."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
+            probe.bind((address, 0))  # fails for the address of another host
+            probe.settimeout(PROBE_SECONDS)
+            for loopback in ("127.0.0.1", "::1"):
+                if loopback != probe.getsockname()[0] and _accepts(loopback, port):
+                    probe.connect((address, port))  # last, because the program may have just started to listen
+                    break
+    except ConnectionRefusedError:
+        return f"The program listens only on loopback ({loopback}): bind it to {'::' if ':' in address else '0.0.0.0'}"
+    except (OSError, TypeError):  # TypeError: an invalid host name
+        pass
+    return ""
+
+
+def _accepts(address: str, port: int) -> bool:
+    try:
+        _connect(address, port, PROBE_SECONDS, None)
+    except CheckFailed:
+        return False
+    return True
 
 
 def _connect(address: str, port: int, timeout: float, _: object) -> None:
@@ -93,6 +127,7 @@ def _tls(verify: bool) -> ssl.SSLContext:
 def _ask(endpoint: Endpoint, tls: Tls, method: str, target: str, timeout: float, _: object) -> None:
     """Follows redirects by the rules of Go's client, which Consul uses."""
     deadline, referer = now() + timeout, ""
+    public_url = endpoint.url + target.partition("?")[0][:60]
     for _request in range(MOST_REDIRECTS):
         url = f"{endpoint.url}{target}"
         headers = HEADERS + referer + ("" if method == "HEAD" else "Accept-Encoding: gzip\r\n")
@@ -101,16 +136,16 @@ def _ask(endpoint: Endpoint, tls: Tls, method: str, target: str, timeout: float,
             with contextlib.closing(Connections("", tls() if endpoint.is_tls else None)) as connections:
                 response = connections.run(_head(endpoint, request, max(deadline - now(), 0.001)))
         except ConnectionFailed as failure:
-            raise CheckFailed(f"{url}: {failure}") from None
+            raise CheckFailed(f"{url}: {failure}", f"{public_url}: {failure}") from None
         status, location = response.status, response.headers.get(b"location")
         if status in SUCCESSES:
             return
         if status not in REDIRECTS or not location:
-            raise CheckFailed(f"{url}: HTTP status {status}")
+            raise CheckFailed(f"{url}: HTTP status {status}", f"{public_url}: HTTP status {status}")
         endpoint, target = _redirected(endpoint, url, quote(location.strip(), safe=f"{IN_TARGET}[]#"))
         method = method if status in KEEPING_METHOD or method == "HEAD" else "GET"
         referer = f"Referer: {url}\r\n"
-    raise CheckFailed(f"{url}: stopped after {MOST_REDIRECTS} redirects")
+    raise CheckFailed(f"{url}: stopped after {MOST_REDIRECTS} redirects", f"{public_url}: too many redirects")
 
 
 def _head(endpoint: Endpoint, request: Request, timeout: float) -> Flow[Answer]:
@@ -127,14 +162,19 @@ def _redirected(endpoint: Endpoint, url: str, location: str) -> tuple[Endpoint, 
         if new.scheme in DEFAULT_PORTS and (host_of(new), port) == (endpoint.host, endpoint.port):
             target = (new.path or "/") + (new.query and f"?{new.query}")
             return Endpoint(f"{new.scheme}://{endpoint.name}"), target
-    raise CheckFailed(f"{url}: the redirect to {location[:200]} is not followed: it leaves this address and port")
+    raise CheckFailed(
+        f"{url}: the redirect to {location[:200]} is not followed: it leaves this address and port",
+        f"{endpoint.url}: redirected to another address or port",
+    )
 
 
 def _call(endpoint: Endpoint, tls: Tls, timeout: float, _: object) -> None:
     from etcdpy.registry.grpc_health import why_not_serving  # other checks need no HTTP/2
 
-    if reason := why_not_serving(endpoint, tls() if endpoint.is_tls else None, timeout):
-        raise CheckFailed(f"{endpoint.name}: {reason}")
+    reason, message = why_not_serving(endpoint, tls() if endpoint.is_tls else None, timeout)
+    if reason:
+        reason = f"{endpoint.name}: {reason}"
+        raise CheckFailed(f"{reason}: {message}" if message else reason, reason)
 
 
 def _execute(command: str, timeout: float, is_cancelled: Callable[[], bool]) -> None:
@@ -161,9 +201,13 @@ def _execute(command: str, timeout: float, is_cancelled: Callable[[], bool]) -> 
             if now() > deadline or is_cancelled():
                 os.killpg(pid, signal.SIGKILL)
                 os.waitpid(pid, 0)
-                raise CheckFailed(f"{command}: not finished within {timeout} s")
+                raise CheckFailed(
+                    f"{command}: not finished within {timeout} s", f"the check command timed out after {timeout} s"
+                )
         if code := os.waitstatus_to_exitcode(ended[1]):
-            raise CheckFailed(f"{command}: exit code {code}{_last_line(output)}")
+            raise CheckFailed(
+                f"{command}: exit code {code}{_last_line(output)}", f"the check command failed with exit code {code}"
+            )
 
 
 def _last_line(output: IO[bytes]) -> str:

@@ -17,7 +17,7 @@ from collections.abc import Iterable
 from enum import StrEnum
 from typing import Any, Final, NamedTuple, Self
 
-from etcdpy.registry.instance import CRITICAL, PASSING, Bid, Instance, Reason, split_port, with_port
+from etcdpy.registry.instance import CRITICAL, PASSING, Bid, Instance, Reason, one_line, split_port, with_port
 
 SERVICES: Final = "/services"
 SKYDNS: Final = "/skydns"
@@ -119,6 +119,10 @@ def write(instance: Instance, format: Format) -> str:
     }
     if instance.registered is not None:
         fields["registered"] = instance.registered
+    if instance.health_reason:
+        fields["health_reason"] = one_line(instance.health_reason)
+    if instance.health_changed is not None:
+        fields["health_changed"] = instance.health_changed
     if instance.unpublished:
         fields["unpublished"] = instance.unpublished
     if instance.bids:
@@ -173,8 +177,17 @@ def _read_json(name: str, id: str, fields: dict[str, Any]) -> Instance | None:
     if not is_valid or not address:
         return None
     place = address, fields["port"], protocol
-    bids = _read_bids(fields.get("names", ()), name)
-    return Instance(name, id, *place, tags, attributes, health, host, registered, tuple(unpublished), bids=bids)
+    details = tags, attributes, health, host, registered, tuple(unpublished)
+    reason, changed = fields.get("health_reason"), fields.get("health_changed")
+    return Instance(
+        name,
+        id,
+        *place,
+        *details,
+        bids=_read_bids(fields.get("names", ()), name),
+        health_reason=one_line(reason) if isinstance(reason, str) and health == CRITICAL else "",
+        health_changed=changed if type(changed) is int else None,
+    )
 
 
 def _read_bids(rows: Any, service: str) -> tuple[Bid, ...]:

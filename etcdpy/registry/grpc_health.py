@@ -22,22 +22,26 @@ MOST_BYTES: Final = 1 << 16
 """In a response. A container must not fill the registrar's memory."""
 
 
-def why_not_serving(endpoint: Endpoint, tls: ssl.SSLContext | None, timeout: float) -> str | None:
-    """The request is empty, so it is about the server as a whole."""
+def why_not_serving(endpoint: Endpoint, tls: ssl.SSLContext | None, timeout: float) -> tuple[str, str]:
+    """Return the reason, which is empty if the server is healthy, and any details that the server sent.
+
+    The request is empty, so it is about the server as a whole."""
     try:
         with contextlib.closing(Channels(tls)) as channels:
             reply = channels.run(_reply(Call(endpoint, PATH, b"", timeout, timeout, timeout, most_bytes=MOST_BYTES)))
     except ConnectionFailed as failure:
-        return str(failure)
+        return str(failure), ""
     if reply.code == DEADLINE_EXCEEDED:  # the server knows the timeout, and may notice it first
-        return str(timed_out())
+        return str(timed_out()), ""
     if reply.code:
-        return f"gRPC status {reply.code}: {reply.text[:200]!r}"
+        return f"gRPC status {reply.code}", repr(reply.text[:200])
     try:
         status = decode(RESPONSE, reply.message).get("status", 0)
     except ValueError as error:
-        return f"invalid response: {error}"
-    return None if status == SERVING else f"serving status {OTHER_STATUSES.get(status, status)}"
+        return "invalid response", str(error)
+    if status == SERVING:
+        return "", ""
+    return f"serving status {OTHER_STATUSES.get(status, status)}", ""
 
 
 def _reply(call: Call) -> Flow[Reply]:

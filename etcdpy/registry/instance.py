@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
+from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 Health: TypeAlias = Literal["passing", "critical"]
 PASSING: Final = "passing"
 CRITICAL: Final = "critical"
+LONGEST_REASON: Final = 200
 
 
 class Reason(StrEnum):
@@ -77,6 +79,10 @@ class Instance:
     """Additional DNS data about a container. Set only inside a registrar."""
     bids: tuple[Bid, ...] = field(default=(), repr=False)
     """All names of a container that an agent has registered, each with its reason."""
+    health_reason: str = ""
+    """Why the instance is critical, as one short line. Empty if it passes its checks, or if no reason was recorded."""
+    health_changed: int | None = field(default=None, compare=False)
+    """The time of the last health status change as a Unix timestamp, or None if it was not recorded."""
 
     @property
     def published_attributes(self) -> dict[str, str]:
@@ -85,12 +91,30 @@ class Instance:
 
 
 def fields_of(instance: Instance) -> dict[str, Any]:
-    """The fields that `etcdpyctl service` and the web UI show. Only a disabled instance has `maintenance`."""
+    """The fields that `etcdpyctl service` and the web UI show. Optional fields are omitted unless they are set."""
     fields = asdict(instance)
     del fields["unpublished"], fields["notes"], fields["bids"]
     if instance.maintenance is None:
         del fields["maintenance"]
+    for name in ("health_reason", "health_changed"):
+        if not fields[name]:
+            del fields[name]
     return fields
+
+
+def one_line(text: str, longest: int = LONGEST_REASON) -> str:
+    """Truncate untrusted text, and replace its control characters."""
+    return "".join(character if character.isprintable() else " " for character in text[:longest])
+
+
+def format_time(timestamp: int | None) -> str:
+    """Format a Unix timestamp as in RFC 3339. None becomes an empty string."""
+    if timestamp is None:
+        return ""
+    try:
+        return datetime.fromtimestamp(timestamp, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    except (ValueError, OverflowError, OSError):  # any client may write any number
+        return str(timestamp)
 
 
 def with_port(host: str, port: int) -> str:

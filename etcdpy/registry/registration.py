@@ -23,7 +23,7 @@ from etcdpy.client.errors import ClientClosed, InvalidRequest, NotADirectory, No
 from etcdpy.client.flow import Flow, now
 from etcdpy.client.session import Session
 from etcdpy.registry.addresses import SLOW_DNS_SECONDS, own_address, own_address_async
-from etcdpy.registry.checks import make_check
+from etcdpy.registry.checks import loopback_hint, make_check
 from etcdpy.registry.entry import Entry
 from etcdpy.registry.formats import Format, Formats, checked_part, default_prefix, entry_value, key_of
 from etcdpy.registry.health import Checking, Policy
@@ -117,7 +117,7 @@ class _Registered(Generic[AnyClient]):
     @property
     def instance(self) -> Instance:
         """The registered instance, with its current health."""
-        return self._checking.instance or self._described
+        return self._checking.latest
 
     def _place_at(self, address: str) -> None:
         """Sets all that depends on the address."""
@@ -132,7 +132,8 @@ class _Registered(Generic[AnyClient]):
         self._process = os.getpid()
         self._entry = Entry(self._etcd.session, self._key, ttl=self._ttl)
         described = replace(self._described, registered=int(time.time()))
-        self._checking = Checking(described, self._check, self._policy)
+        hint = partial(loopback_hint, described.address, described.port) if described.protocol == "tcp" else str
+        self._checking = Checking(described, self._check, self._policy, hint=hint)
         self._publication: Publication | None = None
 
     def _begin_keys(self) -> RegisteredKeys:

@@ -265,10 +265,16 @@ def test_services_with_their_health(visit: Visit, client: Client) -> None:
         "tags": ["v2"],
         "host": "alpha",
         "health": "critical",
+        "health_reason": "<b>refused</b>",
+        "health_changed": 1,
     }
     client.set("/services/shop/alpha:shop:80", json.dumps(entry))
-    page = visit("#/services")
+    page = visit("#/members")
+    expect(page.get_by_role("heading", level=1)).to_have_text("1 service instance not healthy")
     row = page.get_by_role("row", name="shop")
+    expect(row).to_contain_text("<b>refused</b>")
+    page.get_by_role("link", name="Services").click()
+    expect(row).to_contain_text("critical for ")
     expect(row).to_contain_text("10.0.0.1:80")
     expect(row).to_contain_text("critical")
     client.set("/services/shop/alpha:shop:80", json.dumps(entry | {"health": "passing"}))

@@ -6,14 +6,13 @@ import json
 import sys
 import time
 from collections.abc import Iterable
-from datetime import UTC, datetime
 from typing import Final
 
 import click
 
 from etcdpy.cli.tree import printable
 from etcdpy.registry import Change, Instance
-from etcdpy.registry.instance import CRITICAL, fields_of, with_port
+from etcdpy.registry.instance import CRITICAL, fields_of, format_time, with_port
 
 COLUMNS: Final = ("Service", "Address", "Health", "Age", "Host", "Tags", "Id")
 UNITS: Final = ((86_400, "d"), (3600, "h"), (60, "m"))
@@ -30,21 +29,27 @@ def print_instances(found: Iterable[Instance], *, as_json: bool) -> None:
     elif sys.stdout.isatty():
         _print_table(instances)
     else:
-        click.echo("".join("\t".join(_cells(one, _time(one.registered))) + "\n" for one in instances), nl=False)
+        click.echo("".join(_line(one) + "\n" for one in instances), nl=False)
 
 
 def print_change(change: Change, *, as_json: bool) -> None:
     if as_json:
         click.echo(json.dumps({"action": change.action, **fields_of(change.instance)}))
         return
-    cells = (change.action, *_cells(change.instance, _time(change.instance.registered)))
-    click.echo("\t".join(cells))
+    click.echo(f"{change.action}\t{_line(change.instance)}")
 
 
 def address_of(instance: Instance) -> str:
     """`10.0.0.1:80`, `[::1]:80`, or `10.0.0.1:53/udp`."""
     place = with_port(instance.address, instance.port)
     return place if instance.protocol == "tcp" else f"{place}/{instance.protocol}"
+
+
+def _line(instance: Instance) -> str:
+    cells = _cells(instance, format_time(instance.registered))
+    if instance.health_reason:
+        cells += [format_time(instance.health_changed), printable(instance.health_reason)]
+    return "\t".join(cells)
 
 
 def _cells(instance: Instance, time: str) -> list[str]:
@@ -63,15 +68,9 @@ def _print_table(instances: list[Instance]) -> None:
         if one.maintenance is not None:
             line += printable(f"  (disabled: {one.maintenance})" if one.maintenance else "  (disabled)")
         click.echo(click.style(line, fg="red") if one.health == CRITICAL else line)
-
-
-def _time(registered: int | None) -> str:
-    if registered is None:
-        return ""
-    try:
-        return datetime.fromtimestamp(registered, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    except (ValueError, OverflowError, OSError):  # any client may write any number
-        return str(registered)
+        if one.health_reason:
+            duration = f" for {_age(one.health_changed)}" if one.health_changed else ""
+            click.echo(f"  critical{duration}: {printable(one.health_reason)}")
 
 
 def _age(registered: int | None) -> str:

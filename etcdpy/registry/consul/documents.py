@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, TypeAlias
 from uuid import UUID
 
-from etcdpy.registry.instance import Instance
+from etcdpy.registry.instance import Instance, format_time
 
 DATACENTER: Final = "dc1"
 WEIGHTS: Final = {"Passing": 1, "Warning": 1}
@@ -93,7 +93,7 @@ def check(listing: Listing) -> Document:
         "Name": f"Service '{instance.name}' check" if reason is None else "Service Maintenance Mode",
         "Status": instance.health,
         "Notes": reason or "",
-        "Output": reason or "",
+        "Output": reason or _failure(instance),
         "ServiceID": instance.id,
         "ServiceName": instance.name,
         "ServiceTags": instance.tags,
@@ -101,6 +101,12 @@ def check(listing: Listing) -> Document:
         "Definition": {},
         **_indexes(listing),
     }
+
+
+def _failure(instance: Instance) -> str:
+    if instance.health_reason and instance.health_changed:
+        return f"{instance.health_reason} (critical since {format_time(instance.health_changed)})"
+    return instance.health_reason
 
 
 def with_health(listing: Listing) -> Document:

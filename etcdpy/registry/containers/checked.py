@@ -4,16 +4,32 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Final
 
+from etcdpy.registry.containers.container import Container
 from etcdpy.registry.containers.plans import Plan
 from etcdpy.registry.health import Checking
 from etcdpy.registry.instance import PASSING, Instance
 
+log = logging.getLogger(__name__)
+
 FIRST_RESULTS_SECONDS: Final = 10.0
+UNHEALTHY: Final = "Docker's HEALTHCHECK reports the container as unhealthy"
+
+
+def docker_reason(container: Container) -> str:
+    """Explain why Docker's state makes a container critical. Empty if it doesn't."""
+    if container.works:
+        return ""
+    if container.status != "running":
+        return f"the container is {container.status}"
+    if container.health == "starting":
+        return "the container is starting: Docker's HEALTHCHECK has not passed yet"
+    return UNHEALTHY
 
 
 class Checks:
@@ -25,6 +41,7 @@ class Checks:
         self._changed = changed
         self._running: dict[object, Checking] = {}
         self._result = asyncio.Event()
+        self._previous: dict[tuple[str, str, int | None], Instance] = {}
 
     def apply(self, plans: Mapping[Instance, Plan | None]) -> list[Instance]:
         """Starts and stops checks until there are exactly these. Returns the instances with their health, without
@@ -37,11 +54,25 @@ class Checks:
                 checking = self._running.get(key) or earlier.pop(key, None) or self._start(instance, plan)
                 self._running[key] = checking
                 if checked := checking.instance:
-                    found.append(replace(instance, health=checked.health))
+                    found.append(replace(instance, health=checked.health, health_reason=checked.health_reason))
             else:
                 found.append(instance)
         _cancel(earlier.values())
+        found = [self._track_status(instance) for instance in found]
+        self._previous = {(one.name, one.id, one.registered): one for one in found}
         return found
+
+    def _track_status(self, instance: Instance) -> Instance:
+        """Set `health_changed`. A container that is healthy when first seen counts as healthy since it started, so
+        that restarting the registrar doesn't change its entry."""
+        previous = self._previous.get((instance.name, instance.id, instance.registered))
+        if instance.health_reason == UNHEALTHY and (previous is None or previous.health_reason != UNHEALTHY):
+            log.warning("%s %s is critical: %s", instance.name, instance.id, UNHEALTHY)
+        if previous is None and instance.health == PASSING:
+            return replace(instance, health_changed=instance.registered)
+        if previous and previous.health == instance.health:
+            return replace(instance, health_changed=previous.health_changed)
+        return replace(instance, health_changed=int(time.time()))
 
     async def first_results(self) -> None:
         """Waits until each check has run once. So a new registrar doesn't make healthy instances critical."""

@@ -54,7 +54,7 @@ def test_the_entry_describes_the_instance(etcd: Client, library: Library) -> Non
             assert node.key == f"/services/web/host1:web:{port}"
             assert 0 < (node.ttl or 0) <= 15
             fields = json.loads(node.value or "")
-            assert begun <= fields.pop("registered") <= time.time()
+            assert begun <= fields.pop("registered") <= fields.pop("health_changed") <= time.time()
             assert fields == details | {"port": port, "protocol": "tcp", "health": "passing"}
             assert registration.instance.health == "passing"
     assert etcd.ls("/services/web") == []
@@ -96,7 +96,7 @@ def test_after_some_time_a_critical_instance_is_removed(
         assert health(etcd) == "critical"
         eventually(lambda: value(etcd) is None, "removal")
         assert registration.instance.health == "critical"
-        assert caplog.messages == ["web 1 is removed, because it is critical for too long"]
+        assert caplog.messages[-1] == "web 1 is removed, because it is critical for too long"
         with listening(port):
             eventually(lambda: health(etcd) == "passing", "return")
 

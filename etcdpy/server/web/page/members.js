@@ -3,12 +3,16 @@
 import { Advice } from "./advice.js";
 import { Chart } from "./chart.js";
 import { html } from "./html.js";
+import { Instances, useCritical } from "./services.js";
 import { bytes, plural, round } from "./text.js";
 import { lacksSpace, verdict } from "./verdict.js";
 
+const CRITICAL_SHOWN = 5;
+
 export function Members({ cluster }) {
   const { members, history, alarms } = cluster;
-  const { level, title, detail } = verdict(cluster);
+  const critical = useCritical(cluster);
+  const { level, title, detail } = verdict(cluster, critical.length);
   return html`
     <section class="verdict ${level}">
       <h1>${title}</h1>
@@ -24,6 +28,7 @@ export function Members({ cluster }) {
         <tbody>${members.map((member) => html`<${Row} key=${member.id} member=${member} activity=${history.activities.get(member.id)?.at(-1)} />`)}</tbody>
       </table>
     </section>
+    ${critical.length > 0 && html`<${Instances} instances=${critical.slice(0, CRITICAL_SHOWN)} />`}
     <${NotCompiled} members=${members} />
     <section class="charts">
       <${Chart} title="Reads per second" unit="" field="reads" ...${{ history, members }} />

@@ -1,11 +1,13 @@
 // The registered services, with their instances.
 
-import { useState } from "../libraries/htm/standalone.module.js";
-import { usePolled } from "./cluster.js";
+import { useEffect, useState } from "../libraries/htm/standalone.module.js";
+import { ask } from "./api.js";
+import { repeat, usePolled } from "./cluster.js";
 import { html } from "./html.js";
 import { duration, plural } from "./text.js";
 
 const PAUSE_MS = 1000;
+const FRONT_PAGE_PAUSE_MS = 3000;
 const SHOWN = 1000;
 
 export function Services() {
@@ -24,13 +26,25 @@ export function Services() {
       <input type="search" aria-label="Filter" placeholder="Filter by name, address, health, host or tag" value=${filter} onInput=${(event) => setFilter(event.target.value)} />
       ${filter && html`<p class="note" aria-live="polite">${shown.length.toLocaleString("en")} of ${plural(instances.length, "instance")}</p>`}
     </div>
-    <section class="card">
-      <table aria-label="Services">
-        <thead><tr><th>Service</th><th>Address</th><th>Health</th><th class="wide">Host</th><th class="wide">Tags</th><th class="wide">Age</th></tr></thead>
-        <tbody>${shown.slice(0, SHOWN).map((instance) => html`<${Row} key=${`${instance.name}/${instance.id}`} ...${instance} />`)}</tbody>
-      </table>
-    </section>
+    <${Instances} instances=${shown.slice(0, SHOWN)} />
     ${shown.length > SHOWN && html`<p class="note">These are the first ${SHOWN}.</p>`}`;
+}
+
+export function Instances({ instances }) {
+  return html`<section class="card">
+    <table aria-label="Services">
+      <thead><tr><th>Service</th><th>Address</th><th>Health</th><th class="wide">Host</th><th class="wide">Tags</th><th class="wide">Age</th></tr></thead>
+      <tbody>${instances.map((instance) => html`<${Row} key=${`${instance.name}/${instance.id}`} ...${instance} />`)}</tbody>
+    </table>
+  </section>`;
+}
+
+/** The critical instances that this user may read. The front page polls slowly, because each request scans the registry. */
+export function useCritical({ serves_v2 }) {
+  const [critical, setCritical] = useState([]);
+  const poll = async () => setCritical((await ask("/ui/services")).filter(({ health }) => health === "critical"));
+  useEffect(() => (serves_v2 ? repeat(poll, FRONT_PAGE_PAUSE_MS) : undefined), [serves_v2]);
+  return critical;
 }
 
 /** Each word of the filter must occur somewhere. */
@@ -44,17 +58,22 @@ function placeOf({ address, port }) {
   return address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
 }
 
+function age(timestamp) {
+  return duration(Math.max(Date.now() / 1000 - timestamp, 0));
+}
+
 function criticalFirst(instances) {
   return instances.sort((a, b) => (b.health === "critical") - (a.health === "critical"));
 }
 
-function Row({ name, address, port, protocol, health, host, tags, registered, maintenance }) {
+function Row({ name, address, port, protocol, health, host, tags, registered, maintenance, health_reason, health_changed }) {
   return html`<tr>
     <th scope="row">${name}</th>
     <td>${placeOf({ address, port })}${protocol === "tcp" ? "" : `/${protocol}`}</td>
-    <td class=${health === "passing" ? "good" : "bad"}>${health}${maintenance !== undefined && ` (disabled${maintenance && `: ${maintenance}`})`}</td>
+    <td class=${health === "passing" ? "good" : "bad"}>${health}${maintenance !== undefined && ` (disabled${maintenance && `: ${maintenance}`})`}${health_changed && maintenance === undefined && ` for ${age(health_changed)}`}
+      ${health_reason && html`<div>${health_reason}</div>`}</td>
     <td class="wide">${host}</td>
     <td class="wide">${tags.join(", ")}</td>
-    <td class="wide">${registered ? duration(Math.max(Date.now() / 1000 - registered, 0)) : ""}</td>
+    <td class="wide">${registered ? age(registered) : ""}</td>
   </tr>`;
 }

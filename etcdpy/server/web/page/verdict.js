@@ -5,7 +5,7 @@ import { plural } from "./text.js";
 const QUOTA_WARNING = 0.8;
 
 /** `level` is `good`, `warning` or `bad`. */
-export function verdict({ members, alarms, isLost }) {
+export function verdict({ members, alarms, isLost }, criticalInstances = 0) {
   if (isLost) return { level: "bad", title: "No answer", detail: "This member doesn't answer. The page shows its last state, and tries again." };
   const voters = members.filter((member) => !member.isLearner);
   const healthy = voters.filter((member) => member.healthy).length;
@@ -27,6 +27,9 @@ export function verdict({ members, alarms, isLost }) {
   }
   if (slow) return { level: "warning", title: `${slow}: slow disk`, detail: "Writes stay fast only while a majority of the members has fast disks." };
   if (isAlmostFull({ members })) return { level: "warning", title: "The store is almost full", detail: "Soon, it will refuse writes." };
+  if (criticalInstances) {
+    return { level: "warning", title: `${plural(criticalInstances, "service instance")} not healthy`, detail: "The cluster itself works. The Services page lists all critical instances." };
+  }
   return { level: "good", title: "All is well", detail: spare ? `The cluster keeps working if ${plural(spare, "member fails", "members fail")}.` : "" };
 }
 
