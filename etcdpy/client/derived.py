@@ -1,15 +1,20 @@
-"""Blocking clients with the endpoints, certificates and login of a program's client, which may be of any kind."""
+"""Clients with the endpoints, certificates and login of a program's client, which may be of any kind."""
 
 from __future__ import annotations
 
 import ssl
 from collections.abc import Hashable
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from etcdpy.client import Client, v3
 from etcdpy.client.search import BaseSession
 from etcdpy.client.tls import files_of
 from etcdpy.client.v3.session import Session
+
+if TYPE_CHECKING:
+    from etcdpy.client import AsyncClient
+
+V2Client = TypeVar("V2Client", Client, "AsyncClient")
 
 
 class AnyClient(Protocol):
@@ -18,6 +23,20 @@ class AnyClient(Protocol):
 
     @property
     def tls(self) -> ssl.SSLContext | None: ...
+
+
+def as_v2(etcd: object, kind: type[V2Client]) -> V2Client:
+    """Return a v2 client unchanged. For a v3 client, return its companion: a v2 client that is closed along with it.
+
+    Raises TypeError for a blocking client if `kind` is the asyncio client, and vice versa."""
+    if isinstance(etcd, kind):
+        return etcd
+    v3_kind: type[v3.Client | v3.AsyncClient] = v3.Client if issubclass(kind, Client) else v3.AsyncClient
+    if not isinstance(etcd, v3_kind):
+        raise TypeError(f"etcd: expected a v2 or v3 {kind.__name__}, got {type(etcd).__name__}")
+    etcd.candidates.require_open()
+    companion: V2Client = etcd._companions.get(kind) or etcd._companions.setdefault(kind, kind(**_arguments(etcd)))
+    return companion
 
 
 def v2_client_like(etcd: AnyClient) -> Client:

@@ -121,6 +121,12 @@ def split_urls(text: str) -> list[str]:
     return [url for item in text.split(",") if (url := item.strip())]
 
 
+def with_schemes(text: str, *, has_tls: bool) -> list[str]:
+    """Like `split_urls`, but also accept HOST:PORT, as `etcdctl` does."""
+    scheme = "https" if has_tls else "http"
+    return [url if "://" in url or UNIX_URL.fullmatch(url) else f"{scheme}://{url}" for url in split_urls(text)]
+
+
 class Endpoints:
     """All known client URLs: those of the caller, which always stay, and those in the cluster's list of members."""
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable
 from functools import partial
-from typing import Self
+from typing import Self, Unpack
 
 from etcdpy.client import cluster, keys
 from etcdpy.client.blocking.auth import Auth, Roles, Users
 from etcdpy.client.blocking.connections import Connections
 from etcdpy.client.blocking.recipes import Counter, Held, HeldLock, Queue
 from etcdpy.client.blocking.watch import Watch
+from etcdpy.client.environment import Overrides, arguments_from_env
 from etcdpy.client.recipes import counter, queue
 from etcdpy.client.recipes.lease import Lease
 from etcdpy.client.recipes.lock import Lock, default_name
@@ -69,6 +70,18 @@ class Client:
         """Methods to manage roles and their permissions."""
         self.auth = Auth(self.session, self._connections)
         """Methods to turn authentication on and off."""
+
+    @classmethod
+    def from_env(cls, **overrides: Unpack[Overrides]) -> Self:
+        """Create a client from the environment variables that `etcdpyctl agent app add` and `etcdpyctl dev` print.
+
+        Reads `ETCDCTL_ENDPOINTS`, `ETCDCTL_CACERT`, `ETCDCTL_CERT`, `ETCDCTL_KEY`, `ETCDCTL_USER` and
+        `ETCDCTL_PASSWORD`. Keyword arguments are passed to the constructor, and take precedence.
+
+        Raises:
+            ValueError: `ETCDCTL_ENDPOINTS` is not set, or a URL or file is invalid.
+        """
+        return cls(**arguments_from_env(overrides))
 
     def close(self) -> None:
         """Close the connections, and remove the keys of this client's locks, elections and `lease` blocks."""

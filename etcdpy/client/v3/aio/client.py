@@ -6,8 +6,9 @@ import asyncio
 import os
 from collections.abc import AsyncIterator, Iterable
 from functools import partial
-from typing import Any, Self
+from typing import Any, Self, Unpack
 
+from etcdpy.client.environment import V3Overrides, arguments_from_env
 from etcdpy.client.tls import make_context
 from etcdpy.client.v3 import cluster, keys, locks
 from etcdpy.client.v3.aio.channels import Channels
@@ -55,13 +56,31 @@ class AsyncClient:
         """Runs a flow."""
         self.candidates = self._connections.candidates
         """The keys that `close` removes, also those of other packages."""
+        self._companions: dict[type, Any] = {}
+        """The v2 clients that `derived.py` has created for this client, by class. `close` closes them, too."""
         self.leases = AsyncLeases(self.session, self._connections)
         """Methods to grant, renew and revoke leases manually."""
+
+    @classmethod
+    def from_env(cls, **overrides: Unpack[V3Overrides]) -> Self:
+        """Create a client from the environment variables that `etcdpyctl agent app add` and `etcdpyctl dev` print.
+
+        Reads `ETCDCTL_ENDPOINTS`, `ETCDCTL_CACERT`, `ETCDCTL_CERT`, `ETCDCTL_KEY`, `ETCDCTL_USER` and
+        `ETCDCTL_PASSWORD`. Keyword arguments are passed to the constructor, and take precedence.
+
+        Raises:
+            ValueError: `ETCDCTL_ENDPOINTS` is not set, or a URL or file is invalid.
+        """
+        return cls(**arguments_from_env(overrides))
 
     async def close(self) -> None:
         """Close the connections, and remove the keys of this client's locks, elections and `lease` blocks."""
         self.session.manager.is_closed = True
-        await self._connections.close()
+        try:
+            await self._connections.close()
+        finally:
+            for companion in [*self._companions.values()]:
+                await companion.close()
 
     async def __aenter__(self) -> Self:
         return self

@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Iterator
 from functools import partial
-from typing import Any, Self
+from typing import Any, Self, Unpack
 
+from etcdpy.client.environment import V3Overrides, arguments_from_env
 from etcdpy.client.tls import make_context
 from etcdpy.client.v3 import cluster, keys, locks
 from etcdpy.client.v3.blocking.channels import Channels
@@ -65,13 +66,31 @@ class Client:
         """Runs a flow."""
         self.candidates = self._connections.candidates
         """The keys that `close` removes, also those of other packages."""
+        self._companions: dict[type, Any] = {}
+        """The v2 clients that `derived.py` has created for this client, by class. `close` closes them, too."""
         self.leases = Leases(self.session, self._connections)
         """Methods to grant, renew and revoke leases manually."""
+
+    @classmethod
+    def from_env(cls, **overrides: Unpack[V3Overrides]) -> Self:
+        """Create a client from the environment variables that `etcdpyctl agent app add` and `etcdpyctl dev` print.
+
+        Reads `ETCDCTL_ENDPOINTS`, `ETCDCTL_CACERT`, `ETCDCTL_CERT`, `ETCDCTL_KEY`, `ETCDCTL_USER` and
+        `ETCDCTL_PASSWORD`. Keyword arguments are passed to the constructor, and take precedence.
+
+        Raises:
+            ValueError: `ETCDCTL_ENDPOINTS` is not set, or a URL or file is invalid.
+        """
+        return cls(**arguments_from_env(overrides))
 
     def close(self) -> None:
         """Close the connections, and remove the keys of this client's locks, elections and `lease` blocks."""
         self.session.manager.is_closed = True
-        self._connections.close()
+        try:
+            self._connections.close()
+        finally:
+            for companion in [*self._companions.values()]:
+                companion.close()
 
     def __enter__(self) -> Self:
         return self

@@ -1,0 +1,54 @@
+"""Reads a client's settings from the environment variables of `etcdctl`, in the spellings of both its APIs."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Mapping
+from typing import Any, TypedDict
+
+from etcdpy.client.endpoints import with_schemes
+
+
+class Overrides(TypedDict, total=False):
+    """The constructor arguments that `from_env` accepts."""
+
+    endpoints: str | Iterable[str]
+    ca: str | os.PathLike[str] | None
+    cert: str | os.PathLike[str] | None
+    key: str | os.PathLike[str] | None
+    username: str | None
+    password: str | None
+    timeout: float
+    discover: bool
+    server_name: str | None
+
+
+class V3Overrides(Overrides, total=False):
+    namespace: str | bytes
+
+
+def arguments_from_env(overrides: Mapping[str, object]) -> dict[str, Any]:
+    """Return the arguments for a client's constructor. Raises ValueError if there are no endpoints."""
+    username, colon, password = (_variable("USERNAME", "USER") or "").partition(":")
+    arguments = {
+        "ca": _variable("CA_FILE", "CACERT"),
+        "cert": _variable("CERT_FILE", "CERT"),
+        "key": _variable("KEY_FILE", "KEY"),
+        "username": username or None,
+        "password": password if colon else _variable("PASSWORD"),
+        **overrides,
+    }
+    if "endpoints" not in arguments:
+        has_tls = any(arguments[name] for name in ("ca", "cert", "key"))
+        arguments["endpoints"] = with_schemes(_variable("ENDPOINTS", "ENDPOINT", "PEERS") or "", has_tls=has_tls)
+        if not arguments["endpoints"]:
+            raise ValueError(
+                "ETCDCTL_ENDPOINTS is not set. Export the variables that `etcdpyctl agent app add` or `etcdpyctl dev`"
+                " prints"
+            )
+    return arguments
+
+
+def _variable(*names: str) -> str | None:
+    """The first value that isn't empty. The order of precedence is the same as in `etcdpyctl`."""
+    return next(filter(None, (os.environ.get(f"ETCDCTL_{name}") for name in names)), None)
