@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 from weakref import WeakSet
 
 from etcdpy.registry.formats import read
 from etcdpy.registry.instance import PASSING, Instance
+from etcdpy.registry.lookup import Lookup
 from etcdpy.registry.maintenance import marked
-from etcdpy.registry.naming import Owners, bids_of
 
 
 def read_instance(
@@ -20,15 +20,22 @@ def read_instance(
     return found and marked(found, maintenance)
 
 
+def read_if_mentioned(name: str, path: Sequence[str], value: str, **details: Any) -> Instance | None:
+    """Like `read_instance`, but skip parsing an entry that can't have this lower-case name."""
+    may_have_name = name in "/".join(path).lower() or name in value.lower() or "\\" in value
+    return read_instance(path, value, **details) if may_have_name else None
+
+
 class Catalogue:
-    def __init__(self) -> None:
+    """Lists each instance once: under `name`, or without one, under the first of the instance's names."""
+
+    def __init__(self, name: str | None = None) -> None:
+        self._name = name
         self._services: dict[str, dict[str, Instance]] = {}
         """For each service its instances, by key."""
         self._names: dict[str, str] = {}
         """The service of each key."""
-        self._stored: dict[str, Instance] = {}
-        """Also the instances in the directory of a name that belongs to others."""
-        self._owners = Owners()
+        self.lookup = Lookup(name)
         self._readers: WeakSet[Changes] = WeakSet()
 
     @property
@@ -48,22 +55,26 @@ class Catalogue:
         return changes
 
     def put(self, key: str, entry: Instance | None) -> None:
-        """Only the bids for the name in the key count, because a reader may follow just that directory."""
-        self._stored.pop(key, None)
-        if entry:
-            self._stored[key] = entry
-        bids = [bid for bid in bids_of(entry) if bid.name == entry.name] if entry else []
-        for changed in (*self._owners.put(key, bids), key):
-            self._show(changed, self._stored[changed] if self._owners.owned_by(changed) else None)
+        for changed in self.lookup.put(key, entry):
+            names = self.lookup.names_of(changed)
+            if not names:
+                self._show(changed, None)
+            elif self._name:
+                self._show(changed, self.lookup.entries[changed])
+            else:
+                self._show(changed, self.lookup.under(names[0], changed))
 
     def _show(self, key: str, entry: Instance | None) -> None:
+        old = self._names.pop(key, None)
+        if not old and not entry:
+            return
         if entry:
-            self._names[key] = entry.name
-            self._services.setdefault(entry.name, {})[key] = entry
-        elif name := self._names.pop(key, None):
-            del self._services[name][key]
-            if not self._services[name]:
-                del self._services[name]
+            self._names[key] = name = self._name or entry.name
+            self._services.setdefault(name, {})[key] = entry
+        if old and old != self._names.get(key):
+            del self._services[old][key]
+            if not self._services[old]:
+                del self._services[old]
         for reader in self._readers:
             reader.add(key, entry)
 

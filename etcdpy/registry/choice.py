@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import socket
+from collections.abc import Iterable
 from functools import cached_property
 from ipaddress import ip_address, ip_network
 from typing import Final, Literal, TypeAlias, get_args
@@ -15,6 +16,9 @@ from etcdpy.registry.instance import Instance
 Order: TypeAlias = Literal["round-robin", "random", "nearest"]
 """The load balancing strategy of `Discovery.choose`."""
 
+Excluded: TypeAlias = Instance | str | Iterable[Instance | str] | None
+"""The instances that `Discovery.choose` must skip, or their IDs."""
+
 NETWORK_BITS: Final = {4: 24, 6: 64}
 """Addresses with these common bits count as one network."""
 
@@ -23,10 +27,14 @@ class Choice:
     def __init__(self, session: Session) -> None:
         self._session = session
         self._turn = random.randrange(1 << 16)  # so that programs that start together don't all begin with the first
+        self._retry_turn = self._turn
 
-    def choose(self, instances: list[Instance], order: Order) -> Instance | None:
+    def choose(self, instances: list[Instance], order: Order, exclude: Excluded = None) -> Instance | None:
         if order not in get_args(Order):
             raise ValueError(f"order {order!r}: expected one of {', '.join(get_args(Order))}")
+        count = len(instances)
+        instances = _without(instances, exclude)
+        is_retry = len(instances) < count
         if not instances:
             return None
         if order == "random":
@@ -35,6 +43,9 @@ class Choice:
             distances = [self._distance(instance) for instance in instances]
             nearest = min(distances)
             instances = [one for one, distance in zip(instances, distances, strict=True) if distance == nearest]
+        if is_retry:  # with one counter, the next call's turn would be the failed instance again
+            self._retry_turn += 1
+            return instances[self._retry_turn % len(instances)]
         self._turn += 1
         return instances[self._turn % len(instances)]
 
@@ -51,6 +62,18 @@ class Choice:
     @cached_property
     def _address(self) -> str:
         return own_address(self._session)
+
+
+def _without(instances: list[Instance], exclude: Excluded) -> list[Instance]:
+    """Instances match by address and port, because any other field may have changed since the failed call."""
+    if exclude is None:
+        return instances
+    excluded: set[object] = set()
+    for item in exclude if isinstance(exclude, Iterable) and not isinstance(exclude, str) else [exclude]:
+        if not isinstance(item, Instance | str):
+            raise TypeError(f"exclude {item!r}: expected instances or their IDs")
+        excluded.add(item if isinstance(item, str) else (item.address, item.port))
+    return [one for one in instances if one.id not in excluded and (one.address, one.port) not in excluded]
 
 
 def _network(address: str) -> object:

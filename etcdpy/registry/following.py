@@ -6,7 +6,7 @@ import contextlib
 import random
 from typing import Final, Protocol
 
-from etcdpy.client.errors import ClientClosed, EtcdError, Unavailable
+from etcdpy.client.errors import ClientClosed, EtcdError, PermissionDenied, Unavailable
 from etcdpy.client.flow import Flow, Sleep, Stream, now
 from etcdpy.client.http import ConnectionFailed
 from etcdpy.client.session import Session
@@ -36,15 +36,25 @@ class Contents(Protocol):
 class Following:
     """Run `next` again and again, and give its results to `apply`."""
 
-    def __init__(self, session: Session, directory: str, contents: Contents, *, expires: bool = False) -> None:
-        """`expires` is for a directory whose keys are kept alive by refreshes: `outages.py` protects them."""
+    def __init__(
+        self,
+        session: Session,
+        directory: str,
+        contents: Contents,
+        *,
+        expires: bool = False,
+        fallback: str | None = None,
+    ) -> None:
+        """`expires` is for a directory whose keys are kept alive by refreshes: `outages.py` protects them.
+        `fallback` names a subdirectory to follow instead if the user may not read the whole directory."""
         self.error: EtcdError | None = None
         """The reason why there is no copy yet, or why it isn't followed any more."""
         self._session = session
         self.directory = directory
         self._contents = contents
-        self._grace = Grace(session, directory) if expires else None
-        self._freshness = Freshness(session, directory, self._grace.note_outage if self._grace else lambda _: None)
+        self._expires = expires
+        self._fallback = fallback
+        self._set_scope(directory)
         self._watching: Watching | None = None
         self._read_at = 0.0
         self._losses = 0
@@ -74,7 +84,7 @@ class Following:
                 # readers, it must not get a thousand large reads as well, again and again.
                 self._losses = 0 if self.current_at > self._read_at else self._losses + 1
                 yield Sleep(random.uniform(0.0, min(2.0 ** max(self._losses - 1, 0) - 1, LONGEST_PAUSE_SECONDS)))
-            return (yield from self._read())
+            return (yield from self._read_permitted())
         except ClientClosed:
             raise
         except EtcdError as error:
@@ -112,10 +122,29 @@ class Following:
         self._freshness.heard(after_error=has_waited)
         return (yield from self._grace.complete(present, has_waited=has_waited)) if self._grace else present
 
+    def _set_scope(self, scope: str) -> None:
+        self._scope = scope
+        self._grace = grace = Grace(self._session, scope) if self._expires else None
+        self._freshness = Freshness(self._session, scope.rstrip("/"), grace.note_outage if grace else lambda _: None)
+
+    def _read_permitted(self) -> Flow[Resync]:
+        """The first copy settles the scope. In v2, the permission `/a/*` covers the path `/a/`, but not `/a`."""
+        if not self.current_at:
+            parent = self.directory.rstrip("/")
+            scopes = [self.directory, f"{parent}/"]
+            if self._fallback:
+                scopes.append(f"{parent}/{self._fallback}/")
+            for scope in scopes[:-1]:
+                self._set_scope(scope)
+                with contextlib.suppress(PermissionDenied):
+                    return (yield from self._read())
+            self._set_scope(scopes[-1])
+        return (yield from self._read())
+
     def _read(self) -> Flow[Resync]:
         self._read_at = asked = now()
-        watching = Watching(self._session, self.directory, recursive=True, after=0)
-        present = yield from watching.restart(read_files(self._session, self.directory))
+        watching = Watching(self._session, self._scope, recursive=True, after=0)
+        present = yield from watching.restart(read_files(self._session, self._scope))
         self._watching = watching
         present = yield from self._completed(present)
         self._freshness.expects(asked, present.index)

@@ -32,16 +32,22 @@ class Mark:
     service: str | None = None
     instances: Mapping[str, str | None] = field(default_factory=dict)
     """The exceptions from `service`, by id."""
+    aliases: Mapping[str, str] = field(default_factory=dict)
+    """The names that the operator used, if they differ from the directory's: by id, or under "" for the service. They
+    let `enable` find the mark while no instance is running."""
 
     def reason(self, id: str) -> str | None:
         return self.instances.get(id, self.service)
 
-    def changed(self, id: str | None, reason: str | None) -> Mark:
+    def changed(self, id: str | None, reason: str | None, alias: str = "") -> Mark:
         """The mark with another reason for one instance, or without an id for all of them."""
+        aliases = {one: name for one, name in self.aliases.items() if id is not None and one != id}
+        if alias and reason is not None:
+            aliases[id or ""] = alias
         if id is None:
-            return Mark(reason)
+            return Mark(reason, aliases=aliases)
         instances = {**self.instances, id: reason}
-        return Mark(self.service, {one: text for one, text in instances.items() if text != self.service})
+        return Mark(self.service, {one: text for one, text in instances.items() if text != self.service}, aliases)
 
 
 def marks_directory(prefix: str) -> str:
@@ -56,15 +62,16 @@ def read_mark(value: str) -> Mark:
     """A value in another format disables nothing."""
     try:
         fields = json.loads(value)
-        mark = Mark(fields["service"], fields["instances"])
-        reasons = [mark.service, *mark.instances.values()]
+        mark = Mark(fields["service"], fields["instances"], fields.get("aliases", {}))
+        reasons = [mark.service, *mark.instances.values(), *mark.aliases.values()]
     except (ValueError, RecursionError, LookupError, TypeError, AttributeError):
         return Mark()
     return mark if all(isinstance(one, str | None) for one in reasons) else Mark()
 
 
 def write_mark(mark: Mark) -> str:
-    return json.dumps({"service": mark.service, "instances": mark.instances})
+    aliases = {"aliases": mark.aliases} if mark.aliases else {}
+    return json.dumps({"service": mark.service, "instances": mark.instances, **aliases})
 
 
 def marked(instance: Instance, reason: str | None) -> Instance:
@@ -72,7 +79,9 @@ def marked(instance: Instance, reason: str | None) -> Instance:
     return instance if reason is None else replace(instance, health=CRITICAL, maintenance=reason)
 
 
-def set_reason(session: Session, prefix: str, name: str, id: str | None, reason: str | None) -> Flow[bool]:
+def set_reason(
+    session: Session, prefix: str, name: str, id: str | None, reason: str | None, alias: str = ""
+) -> Flow[bool]:
     """Disables an instance, or without an id the whole service. None enables it. Returns whether the mark changed."""
     key = mark_key(prefix, name)
     while True:
@@ -81,7 +90,7 @@ def set_reason(session: Session, prefix: str, name: str, id: str | None, reason:
             old, condition = read_mark(node.value or ""), {"prevIndex": str(node.modified_index)}
         except KeyNotFound:
             old, condition = Mark(), {"prevExist": "false"}
-        new = old.changed(id, reason)
+        new = old.changed(id, reason, alias)
         try:
             if new == old:
                 return False
@@ -92,6 +101,20 @@ def set_reason(session: Session, prefix: str, name: str, id: str | None, reason:
         except (CompareFailed, KeyExists, KeyNotFound):
             continue  # somebody else has changed the mark
         return True
+
+
+def disabled_as(session: Session, prefix: str, alias: str) -> Flow[list[tuple[str, str | None]]]:
+    """Return what was disabled by this name: services, each with an instance's id, or with None for all instances."""
+    try:
+        directory = yield from get(session, f"{marks_directory(prefix)}/", quorum=True)
+    except (KeyNotFound, NotADirectory, PermissionDenied):
+        return []
+    return [
+        (unquote(file.key.rpartition("/")[2]), id or None)
+        for file in directory.files()
+        for id, name in read_mark(file.value or "").aliases.items()
+        if name == alias
+    ]
 
 
 class Marks:

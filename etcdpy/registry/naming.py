@@ -123,3 +123,13 @@ class Owners:
             del bids[bid]
         if not bids:
             del self._of_name[bid.name]
+
+
+def names_whole_service(name: str, instance: Instance) -> bool:
+    """Whether one of an instance's names also stands for the other instances in its directory, including future ones.
+    For the directory `shop-api-80`, that is true of `shop-api` and `api.shop`, but not of `shop-api-1`."""
+    bids = strongest(bids_of(instance))
+    given, own = bids[name.lower()], bids[instance.name.lower()]
+    if given.reason is Reason.PLAIN:
+        return given.name == _LAST_NUMBER.sub("", own.name)
+    return (given.reason, given.service) == (own.reason, own.service)

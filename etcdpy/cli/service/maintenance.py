@@ -15,8 +15,10 @@ from etcdpy.cli.etcdctl.connection import Target
 from etcdpy.cli.service.flags import domain, one_prefix
 from etcdpy.client import Client, EtcdError, KeyNotFound, NotADirectory, NoV2Api, PermissionDenied, Unavailable
 from etcdpy.client.derived import v3_client_like
+from etcdpy.registry import Discovery
 from etcdpy.registry.formats import DEFAULT_PREFIXES, V3_FORMATS, key_of
-from etcdpy.registry.maintenance import set_reason
+from etcdpy.registry.maintenance import disabled_as, set_reason
+from etcdpy.registry.naming import names_whole_service
 from etcdpy.registry.v3.layouts import V3Layout
 from etcdpy.registry.v3.marks import has_v3_entry, set_v3_reason
 
@@ -75,14 +77,10 @@ def _places(
     errors: list[EtcdError] = []
     unknown = _unknown(name, id)
 
-    def set_v2(directory: str, reason: str | None) -> bool:
-        return etcd.run(set_reason(etcd.session, directory, name, id, reason))
-
     with client_of(target) as etcd, v3_client_like(etcd) as v3:
         for one in (prefix,) if prefix else DEFAULT_PREFIXES:
             try:
-                _has_entry(etcd, one, name, None)
-                places.append(_Place(_has_entry(etcd, one, name, id), partial(set_v2, one)))
+                places += _v2_places(etcd, one, name, id)
             except (NoV2Api, PermissionDenied) as error:
                 errors.append(error)
         try:
@@ -94,6 +92,28 @@ def _places(
         if not places:
             _raise_reason(errors)
         yield places, click.ClickException(unknown)
+
+
+def _v2_places(etcd: Client, prefix: str, name: str, id: str | None) -> list[_Place]:
+    """A mark belongs to a directory, and one name may stand for several, such as one for each port."""
+
+    def set_mark(service: str, instance: str | None, reason: str | None) -> bool:
+        alias = "" if service == name else name.lower()
+        return etcd.run(set_reason(etcd.session, prefix, service, instance, reason, alias))
+
+    _has_entry(etcd, prefix, name, None)  # raises if the user may not read the service
+    targets = {(name, id): _has_entry(etcd, prefix, name, id)}
+    for service, marked in etcd.run(disabled_as(etcd.session, prefix, name.lower())):
+        if id in (None, marked):
+            targets[service, marked] = True
+    if _is_key(name, id):
+        with contextlib.suppress(PermissionDenied), Discovery(etcd, name, prefix=prefix) as discovery:
+            for instance in discovery.instances(all=True):
+                if id is None and names_whole_service(name, instance):
+                    targets[instance.name, None] = True
+                elif id in (None, instance.id):
+                    targets[instance.name, instance.id] = True
+    return [_Place(has_entry, partial(set_mark, *target)) for target, has_entry in targets.items()]
 
 
 def _raise_reason(errors: list[EtcdError]) -> None:

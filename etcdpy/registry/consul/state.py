@@ -6,13 +6,12 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Collection
-from dataclasses import replace
 from typing import Final
 
 from etcdpy.registry.consul.documents import Listing
 from etcdpy.registry.consul.hosts import Claim, Hosts
 from etcdpy.registry.instance import Instance
-from etcdpy.registry.naming import Owners, bids_of
+from etcdpy.registry.lookup import Lookup
 
 EVERYTHING: Final = ""
 """In the place of a service's name, it stands for the whole catalog."""
@@ -32,10 +31,9 @@ class State:
         self._listings: dict[str, Listing] = {}
         """By key."""
         self._services: dict[str, dict[str, Listing]] = {}
-        self._stored: dict[str, Instance] = {}
         self._names: dict[str, list[str]] = {}
         """For each key, where it is in `_services`."""
-        self._owners = Owners()
+        self._lookup = Lookup()
         self._hosts = Hosts()
         self._unknown_index = _clock()
         """The index of each service that isn't in `_indexes`."""
@@ -50,27 +48,17 @@ class State:
 
     def put(self, key: str, entry: Instance | frozenset[Claim] | None) -> None:
         if isinstance(entry, Instance) or (entry is None and key not in self._hosts):
-            self._stored.pop(key, None)
-            if entry:
-                self._stored[key] = entry
-            changed = {key, *self._owners.put(key, bids_of(entry) if entry else ())}
+            changed: Collection[str] = self._lookup.put(key, entry)
         else:
             changed = self._hosts.put(key, entry or frozenset())
         for one in changed:
             self._list(one)
 
-    def _under_its_names(self, key: str) -> dict[str, Instance]:
-        """The name in the key comes first. With registrator's rules, it is the only one."""
-        entry, owned = self._stored.get(key), self._owners.owned_by(key)
-        if entry is None:
-            return {}
-        found = {entry.name.lower(): entry} if entry.name.lower() in owned else {}
-        return found | {name: replace(entry, name=name) for name in owned if entry.bids and name not in found}
-
     def _list(self, key: str) -> None:
         old = {name: self._services[name][key] for name in self._names.get(key, ())}
-        new, first = self._under_its_names(key), self._listings.get(key)
-        host = self._hosts.address(key, self._stored[key]) if new else ""
+        new = {name: self._lookup.under(name, key) for name in self._lookup.names_of(key)}
+        first = self._listings.get(key)
+        host = self._hosts.address(key, self._lookup.entries[key]) if new else ""
         if new == {name: one.instance for name, one in old.items()} and (not first or first.host_address == host):
             return
         index = max(self.index() + 1, _clock())

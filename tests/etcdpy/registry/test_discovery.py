@@ -8,6 +8,7 @@ import json
 import os
 import threading
 from collections.abc import Iterator
+from dataclasses import replace
 from itertools import islice
 from typing import Any, NoReturn
 
@@ -131,12 +132,13 @@ def test_without_an_answer_the_first_call_fails_with_the_reason(library: Library
 
 
 @pytest.mark.usefixtures("frequent_questions")
-def test_an_application_may_have_no_permission_for_other_directories(kind: str) -> None:
+@pytest.mark.parametrize(("kind", "pattern"), [("blocking", "/services/web*"), ("asyncio", "/services/*")])
+def test_an_application_may_have_no_permission_for_other_directories(kind: str, pattern: str) -> None:
     with Cluster(flags=["--bcrypt-cost=4"]) as cluster, cluster.client() as etcd:
         put(etcd, A)
         etcd.users.add("root", "secret")
         etcd.roles.add("reader")
-        etcd.roles.grant("reader", "/services/*", read=True)
+        etcd.roles.grant("reader", pattern, read=True)
         etcd.users.add("ann", "secret", roles=["reader"])
         etcd.users.add("bob", "secret")
         etcd.auth.enable()
@@ -263,7 +265,8 @@ def test_an_abandoned_copy_ends_its_threads(etcd: Client) -> None:
 
 
 @pytest.mark.filterwarnings("ignore:This process.*fork:DeprecationWarning")  # since Python 3.12
-def test_a_forked_process_has_its_own_copy(etcd: Client) -> None:
+def test_a_forked_process_has_its_own_copy(etcd: Client, monkeypatch) -> None:
+    monkeypatch.setattr(discovery, "REFRESH_SECONDS", 60)
     with Discovery(etcd, "web", prefix="/elsewhere") as web, listening():
         assert web.instances() == []
         for name in ("web", "admin"):
@@ -348,3 +351,48 @@ def test_no_watch_stays_open_after_the_end(member: Cluster, library: Library) ->
         web.instances()
         assert watches()
     eventually(lambda: not watches(), "end of the watches")
+
+
+def test_a_retry_skips_the_instances_that_have_failed(etcd, library):
+    put(etcd, A, B)
+    with library.discover("web") as web:
+        first_attempts = []
+        for exclude in (A, "a", [replace(A, tags=["changed"])], iter({"a"})):
+            first_attempts.append(web.choose(exclude=[]))
+            assert web.choose(exclude=exclude) == B
+        assert first_attempts.count(A) == 2, "retries don't disturb the rotation"
+        assert web.choose("random", exclude={A, B}) is None
+        with pytest.raises(TypeError, match="exclude 80: expected"):
+            web.choose(exclude=80)
+
+
+@pytest.mark.filterwarnings("ignore:This process.*fork:DeprecationWarning")  # since Python 3.12
+def test_a_process_that_is_forked_during_an_outage_keeps_the_copy(etcd, member):
+    put(etcd, A)
+    with Discovery(etcd, "web") as web:
+        assert web.instances() == [A]
+        member.members[0].pause()
+        try:
+            if (child := os.fork()) == 0:
+                try:
+                    assert (web.choose(), next(web.changes()), web.age < 600) == (A, ("added", A), True)
+                    os._exit(0)
+                finally:
+                    os._exit(1)
+            assert os.waitpid(child, 0)[1] == 0
+        finally:
+            member.members[0].resume()
+
+
+def test_an_inherited_copy_is_replaced_by_the_current_registry(etcd, member):
+    async def later():
+        async with client, web:
+            changes = web.changes()
+            assert [await anext(changes) for _ in range(3)] == [("added", A), ("added", B), ("removed", A)]
+
+    put(etcd, A)
+    web = AsyncDiscovery(client := member.async_client(), "web")
+    assert asyncio.run(web.instances()) == [A]
+    etcd.delete("/services/web/a")
+    put(etcd, B)
+    asyncio.run(later())

@@ -52,12 +52,16 @@ class Readers:
         return {int(one.address.rpartition(".")[2]) for records in answer for one in records}
 
     def hosts(self, name):
-        """DNS and the catalog must agree, except that DNS also resolves a critical container's own name."""
+        """All readers must agree, except that DNS also resolves a critical container's own name."""
         listed = [one.instance for one in self.catalog.listings(name)]
         found = self.in_dns(f"{name}.{DOMAIN}")
         own = [one for one in listed if {bid.reason for bid in one.bids if bid.name == name} == {"alias"}]
         passing = {int(one.host[1:]) for one in listed if one.health == "passing"}
         assert found == passing | {int(one.host[1:]) for one in own if one.maintenance is None}
+        named = Catalogue(name)
+        for key, instance in self.discovery.lookup.entries.items():
+            named.put(key, instance)
+        assert {one.id for one in named.instances(name)} == {one.id for one in listed}
         assert {one.name.lower() for one in listed} <= {name.lower()}
         return passing
 
@@ -106,7 +110,7 @@ def test_an_unhealthy_or_disabled_owner_keeps_its_name(strong, weak):
     index = readers.catalog.index("shop-db")
     readers.put(on(1, **strong))
     assert (readers.hosts("shop-db"), readers.catalog.index("shop-db") > index) == ({1}, True)
-    assert len({one.host for one in readers.discovery.instances("shop-db")}) == 1
+    assert {one.host for one in readers.discovery.instances("shop-db")} <= {"h1"}
     for health, details in (("unhealthy", {}), ("none", {"maintenance": ""})):
         readers.put(on(1, health=health, **strong), **details)
         assert readers.hosts("shop-db") == readers.in_dns(f"main.shop-db.{DOMAIN}") == set()

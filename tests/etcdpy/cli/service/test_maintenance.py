@@ -8,6 +8,7 @@ from click.testing import CliRunner
 from etcdpy.cli.more import commands
 from etcdpy.registry import Discovery, Registration
 from etcdpy.registry.maintenance import mark_key
+from tests.etcdpy.registry.test_naming import IMAGES, OLD, compose, on
 
 
 def run(*words):
@@ -71,3 +72,28 @@ def test_a_mark_in_another_format_disables_nothing(etcd, value):
     assert disabled() == {}
     run("disable", "web")
     assert disabled() == {"1": ""}
+
+
+@pytest.mark.parametrize("rule", [{}, IMAGES, OLD])
+def test_a_service_with_two_ports_is_found_by_each_of_its_names(etcd, rule):
+    def start(host):
+        for key, value in on(
+            host, f"shop-api-{host}", "shop-api", ports=(80, 81), **rule, **compose("shop", "api")
+        ).items():
+            etcd.set(f"/services/{key}", value)
+
+    start(1)
+    start(2)
+    for name, count in {"Shop-API": 4, "shop-api-81": 2, "shop-api-2": 2}.items():
+        shown = {one["id"] for one in json.loads(run("show", name, "--json").stdout)}
+        run("disable", name)
+        assert (len(shown), disabled().keys()) == (count, shown)
+        run("enable", name)
+        assert disabled() == {}
+    run("disable", "shop-api")
+    start(3)
+    assert len(disabled()) == 6
+    for port in (80, 81):
+        etcd.delete(f"/services/shop-api-{port}", recursive=True)
+    assert run("enable", "shop-api").exit_code == 0
+    assert etcd.ls("/services/_maintenance") == []
