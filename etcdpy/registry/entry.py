@@ -67,6 +67,8 @@ class Entry:
         """The indexes of our entry, or 0 if there is none."""
         self._written = ""
         """The last written value."""
+        self._is_shared = False
+        """Whether another process has written this key, too."""
         self._is_over = False
         self._replaces = replaces
         self._may_exist = False
@@ -155,6 +157,7 @@ class Entry:
             raise
         else:
             self._created = event.index
+            self._is_shared |= event.previous is not None
             self._lives_from(asked, event.index)
             self._replaces, self._may_exist = False, False  # last, because another thread may be removing the entry
 

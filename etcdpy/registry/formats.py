@@ -18,6 +18,7 @@ from enum import StrEnum
 from typing import Any, Final, NamedTuple, Self
 
 from etcdpy.registry.instance import CRITICAL, PASSING, Bid, Instance, Reason, one_line, split_port, with_port
+from etcdpy.registry.restricted import MARKER, restrict
 
 SERVICES: Final = "/services"
 SKYDNS: Final = "/skydns"
@@ -132,6 +133,13 @@ def write(instance: Instance, format: Format) -> str:
 
 def read(name: str, id: str, value: str) -> Instance | None:
     """Returns None for a value in no known format. Any client may write anything below the prefix."""
+    if f"/{MARKER}" in name:  # an application has created a subdirectory
+        return None
+    instance = _read_value(name, id.removeprefix(MARKER), value)
+    return restrict(instance) if instance and id.startswith(MARKER) else instance
+
+
+def _read_value(name: str, id: str, value: str) -> Instance | None:
     if not value.startswith("{"):
         return _read_plain(name, id, value)
     try:

@@ -83,6 +83,8 @@ class Instance:
     """Why the instance is critical, as one short line. Empty if it passes its checks, or if no reason was recorded."""
     health_changed: int | None = field(default=None, compare=False)
     """The time of the last health status change as a Unix timestamp, or None if it was not recorded."""
+    is_restricted: bool = field(default=False, compare=False, repr=False)
+    """Whether an application registered it with a `--service` certificate, which gives it no other names."""
 
     @property
     def published_attributes(self) -> dict[str, str]:
@@ -93,7 +95,7 @@ class Instance:
 def fields_of(instance: Instance) -> dict[str, Any]:
     """The fields that `etcdpyctl service` and the web UI show. Optional fields are omitted unless they are set."""
     fields = asdict(instance)
-    del fields["unpublished"], fields["notes"], fields["bids"]
+    del fields["unpublished"], fields["notes"], fields["bids"], fields["is_restricted"]
     if instance.maintenance is None:
         del fields["maintenance"]
     for name in ("health_reason", "health_changed"):

@@ -19,6 +19,7 @@ from etcdpy.client.session import Session
 from etcdpy.client.values import Event, Node
 from etcdpy.client.watching import REMOVALS
 from etcdpy.registry.instance import CRITICAL, Instance
+from etcdpy.registry.restricted import MARKER
 
 DIRECTORY: Final = "_maintenance"
 UNREADABLE: Final = (NotADirectory, PermissionDenied)
@@ -37,7 +38,8 @@ class Mark:
     let `enable` find the mark while no instance is running."""
 
     def reason(self, id: str) -> str | None:
-        return self.instances.get(id, self.service)
+        """`id` may also be the last part of a restricted entry's key."""
+        return self.instances.get(id, self.instances.get(id.removeprefix(MARKER), self.service))
 
     def changed(self, id: str | None, reason: str | None, alias: str = "") -> Mark:
         """The mark with another reason for one instance, or without an id for all of them."""

@@ -31,6 +31,8 @@ def bids_of(instance: Instance) -> Iterable[Bid]:
         return instance.bids
     name, container, noted = instance.name, container_in(instance.id), instance.notes.names
     own = Bid(name, Reason.UNSTATED, _service_of(container, name)) if container else Bid(name, Reason.CHOSEN)
+    if instance.is_restricted:
+        return [own]
     others = plain_names(name, instance.id) if noted is None else noted
     return [own, *(Bid(other, Reason.PLAIN, _service_of(container or other, other)) for other in others)]
 

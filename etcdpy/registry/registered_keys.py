@@ -57,7 +57,7 @@ class RegisteredKeys:
         self.disown()
         try:
             with contextlib.suppress(ClientClosed):
-                await run(self._entry.remove())
+                await run(self._entry.remove(REMOVE_SECONDS))
             if self._publication:
                 await asyncio.to_thread(self._publication.remove, deadline - now())
             self._candidates.forget(self)

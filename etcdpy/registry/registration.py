@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 import socket
 import threading
@@ -18,23 +19,26 @@ from typing import TYPE_CHECKING, ClassVar, Final, Generic, Self, TypeVar, cast
 from etcdpy.client.aio.client import AsyncClient
 from etcdpy.client.aio.removals import remove_despite_cancel
 from etcdpy.client.blocking.client import Client
-from etcdpy.client.blocking.connections import Connections
+from etcdpy.client.blocking.connections import BlockingStream, Connections, Interrupted
+from etcdpy.client.derived import as_v2
 from etcdpy.client.errors import ClientClosed, InvalidRequest, NotADirectory, NotAFile, PermissionDenied
 from etcdpy.client.flow import Flow, now
-from etcdpy.client.session import Session
 from etcdpy.registry.addresses import SLOW_DNS_SECONDS, own_address, own_address_async
 from etcdpy.registry.checks import loopback_hint, make_check
-from etcdpy.registry.entry import Entry
 from etcdpy.registry.formats import Format, Formats, checked_part, default_prefix, entry_value, key_of
 from etcdpy.registry.health import Checking, Policy
 from etcdpy.registry.instance import CRITICAL, Instance
 from etcdpy.registry.registered_keys import RegisteredKeys
+from etcdpy.registry.restricted import is_routing_tag
+from etcdpy.registry.shared_entry import SharedEntry
 from etcdpy.registry.sigterm import before_sigterm
 from etcdpy.registry.v3.layouts import v3_settings
 
 if TYPE_CHECKING:
     from etcdpy.client import v3
     from etcdpy.registry.v3.publication import Publication
+
+log = logging.getLogger(__name__)
 
 MISTAKES: Final = (InvalidRequest, NotADirectory, NotAFile, PermissionDenied)
 """These errors don't end by themselves. So they are raised at the beginning."""
@@ -43,6 +47,7 @@ AnyClient = TypeVar("AnyClient", Client, AsyncClient)
 
 
 class _Registered(Generic[AnyClient]):
+    _v2_class: type[AnyClient]
     _DNS_SECONDS: ClassVar[float] = SLOW_DNS_SECONDS
     """How long the constructor may wait for the members' names, which decide this host's address."""
 
@@ -71,7 +76,7 @@ class _Registered(Generic[AnyClient]):
     ) -> None:
         """
         Args:
-            etcd: A v2 client. A v3 client also works if `format` lists only v3 formats.
+            etcd: A v2 or v3 client. A v3 client's `namespace` applies only to the v3 formats.
             name: The service name.
             address: The address to advertise. By default, this host's address as seen by the cluster.
             id: The instance ID. By default, it is built from `host` or else the address, the name and the port.
@@ -91,7 +96,7 @@ class _Registered(Generic[AnyClient]):
         """
         self._given_address, self._given_id, self._given_host, self._given_check = address, id, host, check
         protocol = protocol or ("udp" if check == "udp" else "tcp")
-        self._etcd: AnyClient = cast(AnyClient, etcd)  # without a v2 format, no flow of v2 runs on it
+        self._given_client = etcd
         self._described = Instance(
             checked_part("name", name),
             "",  # the id and the address come from `_place_at`
@@ -105,8 +110,8 @@ class _Registered(Generic[AnyClient]):
         )
         formats = Formats.parse(format)
         self._format = formats.v2
-        if self._format and not isinstance(etcd.session, Session):
-            raise ValueError(f"format '{self._format}' needs a client of v2. Those for v3 are coredns and grpc.")
+        # Without a v2 format, no v2 flow runs on the client.
+        self._etcd: AnyClient = as_v2(etcd, self._v2_class) if self._format else cast(AnyClient, etcd)
         self._prefix = prefix or default_prefix(self._format)
         self._ttl = ttl
         self._v3 = v3_settings(formats, self._prefix, domain, ttl)
@@ -130,7 +135,7 @@ class _Registered(Generic[AnyClient]):
     def _begin(self) -> None:
         """For each block, there is a new entry. It belongs to the process that begins the block."""
         self._process = os.getpid()
-        self._entry = Entry(self._etcd.session, self._key, ttl=self._ttl)
+        self._entry = SharedEntry(self._etcd.session, self._key, ttl=self._ttl)
         described = replace(self._described, registered=int(time.time()))
         hint = partial(loopback_hint, described.address, described.port) if described.protocol == "tcp" else str
         self._checking = Checking(described, self._check, self._policy, hint=hint)
@@ -140,7 +145,7 @@ class _Registered(Generic[AnyClient]):
         if self._v3:
             from etcdpy.registry.v3.publication import Publication
 
-            self._publication = Publication(self._etcd, self._v3)
+            self._publication = Publication(self._given_client, self._v3)
         return RegisteredKeys(self._etcd.candidates, self._entry, self._publication)
 
     def _publish(self) -> None:
@@ -163,6 +168,8 @@ class _Registered(Generic[AnyClient]):
         for error in (self._entry.error, *(self._publication.errors if self._publication else ())):
             if isinstance(error, MISTAKES):
                 raise error
+        if self._entry.is_restricted and (ignored := [*filter(is_routing_tag, self._described.tags)]):
+            log.warning("%s: an application may not define routes, so these tags are ignored: %s", self._key, ignored)
 
     def _remove_on_sigterm(self, keys: RegisteredKeys, seconds: float) -> None:
         """Uses connections of its own: the interrupted code may hold locks of the others, and an event loop that waits
@@ -180,12 +187,15 @@ class Registration(_Registered[Client]):
 
     A background thread renews the entry, and recreates it if it is lost. The entry is removed when the block exits,
     when the client is closed, and on SIGTERM. If the cluster is unreachable, the program keeps running, and the entry
-    is updated when the cluster recovers.
+    is updated when the cluster recovers. Workers that register the same address and port share one entry, which
+    remains until the last of them exits.
 
     Example:
         with Registration(client, "web", port=8080, tags=["blue"]) as registration:
             print(registration.instance.id)  # serve requests here
     """
+
+    _v2_class = Client
 
     def __enter__(self) -> Self:
         self._begin()
@@ -206,6 +216,7 @@ class Registration(_Registered[Client]):
                 name = f"etcdpy keeps {self._key}"
                 threading.Thread(target=self._keep, args=(seconds, news), name=name, daemon=True).start()
                 stack.callback(news.put, False)
+                stack.callback(self._start_watch(partial(news.put, True)))
             self._checking.start(partial(self._changed, partial(news.put, True)))
             stack.callback(self._checking.stop)
             self._resources = stack.pop_all()
@@ -214,6 +225,22 @@ class Registration(_Registered[Client]):
     def __exit__(self, *_: object) -> None:
         if self._process == os.getpid():  # a forked child leaves the entry to its parent
             self._resources.close()
+
+    def _start_watch(self, wake: Callable[[], object]) -> Callable[[], None]:
+        """Watch the entry in a thread. Returns the function that stops it."""
+        entry, stopped = self._entry, threading.Event()
+
+        def watch() -> None:
+            with contextlib.suppress(ClientClosed, Interrupted):
+                self._etcd.run(entry.watch(wake), stopped)
+
+        def stop() -> None:
+            stopped.set()
+            if isinstance(stream := entry.stream, BlockingStream):
+                stream.interrupt()
+
+        threading.Thread(target=watch, name=f"etcdpy watches {self._key}", daemon=True).start()
+        return stop
 
     def _keep(self, seconds: float, news: SimpleQueue[bool]) -> None:
         """Ends when it gets False."""
@@ -230,6 +257,7 @@ class AsyncRegistration(_Registered[AsyncClient]):
             print(registration.instance.id)  # serve requests here
     """
 
+    _v2_class = AsyncClient
     _DNS_SECONDS = 0.0  # `async with` waits instead, and so other tasks go on
 
     async def __aenter__(self) -> Self:
@@ -251,6 +279,7 @@ class AsyncRegistration(_Registered[AsyncClient]):
             news = asyncio.Event()
             if seconds is not None:
                 stack.callback(asyncio.create_task(self._keep(seconds, news)).cancel)
+                stack.callback(asyncio.create_task(self._watch(news)).cancel)
             wake = partial(asyncio.get_running_loop().call_soon_threadsafe, news.set)
             self._checking.start(partial(self._changed, wake))
             stack.push_async_callback(asyncio.to_thread, self._checking.stop)
@@ -261,6 +290,10 @@ class AsyncRegistration(_Registered[AsyncClient]):
     async def __aexit__(self, *_: object) -> None:
         if self._process == os.getpid():
             await self._resources.aclose()
+
+    async def _watch(self, news: asyncio.Event) -> None:
+        with contextlib.suppress(ClientClosed):
+            await self._etcd.run(self._entry.watch(news.set))
 
     async def _keep(self, seconds: float, news: asyncio.Event) -> None:
         with contextlib.suppress(ClientClosed):

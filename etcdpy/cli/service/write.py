@@ -14,6 +14,7 @@ from etcdpy.cli.service.output import address_of
 from etcdpy.client import KeyNotFound, PermissionDenied
 from etcdpy.registry import Instance
 from etcdpy.registry.formats import DEFAULT_PREFIXES, V2_FORMATS, Format, checked_part, default_prefix, key_of, write
+from etcdpy.registry.restricted import restricted_key
 
 
 @click.command()
@@ -40,8 +41,12 @@ def register(
     name = checked_part("name", name)
     id = checked_part("id", id or f"{address}:{name}:{port}{':udp' if protocol == 'udp' else ''}")
     instance = Instance(name, id, address, port, protocol, [*tags], host=address, registered=int(time.time()))
+    key, value = key_of(prefix or default_prefix(Format(format)), name, id), write(instance, Format(format))
     with client_of(target) as etcd:
-        etcd.set(key_of(prefix or default_prefix(Format(format)), name, id), write(instance, Format(format)))
+        try:
+            etcd.set(key, value)
+        except PermissionDenied:
+            etcd.set(restricted_key(key), value)
     click.echo(f"Registered {address_of(instance)} as {name} with the id {id}")
 
 
@@ -53,16 +58,18 @@ def register(
 def deregister(target: Target, name: str, id: str, prefix: str | None) -> None:
     """Remove the entry with the id ID from the service NAME."""
     prefixes = (prefix,) if prefix else DEFAULT_PREFIXES
+    keys = [key_of(one, name, id) for one in prefixes]
+    keys += [restricted_key(key) for key in keys]
     removed, refusals = [], []
     with client_of(target) as etcd:
-        for one in prefixes:
+        for key in keys:
             try:
-                removed.append(etcd.delete(key_of(one, name, id)).previous)
+                removed.append(etcd.delete(key).previous)
             except KeyNotFound:
                 continue
             except PermissionDenied as refusal:
                 refusals.append(refusal)
-    if len(refusals) == len(prefixes):
+    if len(refusals) == len(keys):
         raise refusals[0]
     if not removed:
         raise click.ClickException(f"the service {name!r} has no instance with the id {id!r}")

@@ -32,7 +32,9 @@ class Listing:
 
     @property
     def node_name(self) -> str:
-        return self.instance.host or self.node_address
+        """An application gets a node of its own. Otherwise, it could change the address of any host's node."""
+        name = self.instance.host or self.node_address
+        return f"{self.instance.name}@{name}" if self.instance.is_restricted else name
 
     @property
     def node_address(self) -> str:

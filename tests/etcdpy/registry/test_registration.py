@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from etcdpy.client import AsyncClient, Client, EtcdError, KeyNotFound, NotADirectory
-from etcdpy.registry import AsyncRegistration, Registration, entry
+from etcdpy.client import AsyncClient, Client, EtcdError, KeyNotFound, NotADirectory, v3
+from etcdpy.registry import AsyncDiscovery, AsyncRegistration, Discovery, Registration, entry, shared_entry
 from etcdpy.registry.health import Policy
 from etcdpy.testing import Cluster
 from tests.etcdpy.registry.library import ADDRESS, Library, libraries, listening
@@ -290,3 +290,39 @@ def test_the_wait_for_dns_delays_no_other_task(etcd, member, fake_dns, monkeypat
             assert '"127.0.0.1"' in etcd.get("/services/web/here:web:80").value
 
     asyncio.run(scenario())
+
+
+def test_a_worker_that_exits_hands_its_entry_over_without_a_gap(etcd, library, monkeypatch):
+    def worker(tag):
+        return library.register("web", port, id="1", ttl=6000, interval=600, tags=[tag])
+
+    with listening() as port, worker("first"), etcd.watch(KEY, timeout=60) as watch, monkeypatch.context() as patient:
+        patient.setattr(shared_entry, "OFFER_TTL", 60)
+        patient.setattr(shared_entry, "OFFER_SECONDS", 30)
+        patient.setattr("etcdpy.registry.registered_keys.REMOVE_SECONDS", 90)
+        with worker("second"):
+            pass
+        assert [next(watch).action for _ in range(3)] == ["set", "compareAndSwap", "set"]
+        assert json.loads(value(etcd))["tags"] == ["first"]
+        etcd.set(KEY, "a worker that makes no offer")
+        etcd.delete(KEY)
+        eventually(lambda: value(etcd), "takeover long before the next refresh")
+    assert value(etcd) is None
+
+
+def test_the_registry_accepts_v3_clients_and_ends_with_them(etcd, member):
+    async def with_asyncio():
+        client = v3.AsyncClient(member.endpoints)
+        async with AsyncRegistration(client, "web", **place), AsyncDiscovery(client, "web") as web, client:
+            assert len(await web.instances(all=True)) == 1
+            with pytest.raises(TypeError, match="expected a v2 or v3 Client, got AsyncClient"):
+                Discovery(client)
+            await client.close()
+            assert value(etcd) is None
+
+    place = {"address": ADDRESS, "port": free_port(), "id": "1"}
+    with member.client_v3() as client, Registration(client, "web", **place), Discovery(client, "web") as web:
+        assert len(web.instances(all=True)) == 1
+        client.close()
+        assert (value(etcd), [*web.changes()]) == (None, [])
+    asyncio.run(with_asyncio())

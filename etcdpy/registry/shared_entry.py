@@ -1,0 +1,128 @@
+"""The entry of a `Registration`, which several processes may share.
+
+The workers of a web server listen on one port, so they all register the same key. The last writer owns the key, and
+the others stand by. If the owner simply deleted the key on exit, the service would vanish although its other workers
+are still serving. So every process watches the key, and an owner that has seen another writer *offers* the key first:
+
+    owner      shortens the TTL to `OFFER_TTL`, and waits for a change
+    standby    sees the short TTL, and overwrites the key
+    owner      deletes the key only if it still owns it
+
+If the key is deleted or expires anyway, a standby recreates it immediately."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from etcdpy.client.errors import EtcdError, PermissionDenied
+from etcdpy.client.flow import Flow, Sleep, Stream, now
+from etcdpy.client.keys import put
+from etcdpy.client.session import Session
+from etcdpy.client.values import Event, Resync
+from etcdpy.client.watching import REMOVALS, Watching
+from etcdpy.registry.entry import REMOVE_SECONDS, Entry
+from etcdpy.registry.restricted import restricted_key
+
+log = logging.getLogger(__name__)
+
+OFFER_TTL: Final = 2
+OFFER_SECONDS: Final = 0.5
+"""How long the owner waits for a standby. The removal of the last worker's entry is delayed by this much."""
+POLL_SECONDS: Final = 0.01
+UNWRITTEN_SECONDS: Final = 0.5
+"""The watch starts after the first write, and checks for it at this interval."""
+
+
+class SharedEntry(Entry):
+    """Run `watch` concurrently with the loop that runs `update`."""
+
+    def __init__(self, session: Session, key: str, *, ttl: int | None) -> None:
+        super().__init__(session, key, ttl=ttl)
+        self.is_restricted = False
+        self._watching: Watching | None = None
+        self._uses_offers = ttl is None or ttl > OFFER_TTL
+        self._is_offered = self._is_vacant = False  # set by `watch`, and reset by `update`
+        self._is_leaving = self._is_taking_over = False
+
+    @property
+    def stream(self) -> Stream | None:
+        return self._watching.stream if self._watching else None
+
+    def watch(self, wake: Callable[[], object]) -> Flow[None]:
+        """Call `wake` whenever `update` should take the key over."""
+        while not self._created:
+            yield Sleep(UNWRITTEN_SECONDS)
+        self._watching = Watching(self._session, self.key, recursive=False, after=self._created)
+        try:
+            while True:
+                self._observe((yield from self._watching.next()))
+                if self._is_offered or self._is_vacant:
+                    wake()
+        except EtcdError as error:
+            log.warning("can't watch %s, so taking over from another process will be slow: %s", self.key, error)
+        finally:
+            self._watching.close()
+
+    def _observe(self, change: Event | Resync) -> None:
+        if isinstance(change, Resync) or change.action in REMOVALS:
+            self._is_vacant = self._is_shared
+        elif change.action == "set":
+            self._is_shared = True
+        elif self._uses_offers and change.node.ttl is not None and change.node.ttl <= OFFER_TTL:
+            self._is_offered = True
+
+    def _update(self) -> Flow[None]:
+        if self._is_leaving and not self._is_over:
+            return
+        self._is_taking_over = self._is_offered or self._is_vacant
+        is_offered, self._is_offered, self._is_vacant = self._is_offered, False, False
+        if is_offered and self._wanted is not None:
+            self._lost()
+            self.try_again(replaces=True)
+        elif self._is_taking_over:
+            self.make_due()
+        try:
+            yield from super()._update()
+        finally:
+            self._is_taking_over = False
+        self._is_shared |= self.is_taken
+
+    def _create(self, value: str) -> Flow[None]:
+        """Fall back to the key for applications (`restricted.py`) if the usual one is denied."""
+        try:
+            yield from super()._create(value)
+        except PermissionDenied:
+            if self._created or self.is_restricted:
+                raise
+            usual = self.key
+            self.key, self.is_restricted = restricted_key(usual), True
+            try:
+                yield from super()._create(value)
+            except PermissionDenied:
+                self.key, self.is_restricted = usual, False
+                raise
+
+    def remove(self, seconds: float = REMOVE_SECONDS) -> Flow[None]:
+        deadline = now() + seconds
+        was_leaving, self._is_leaving = self._is_leaving, True
+        if self._is_shared and not was_leaving:
+            with suppress(EtcdError):  # the key has a new owner, or the removal will report the error
+                yield from self._offer(min(OFFER_SECONDS, seconds / 3))
+        yield from super().remove(deadline - now())
+
+    def _offer(self, seconds: float) -> Flow[None]:
+        """Poll, because this may run in a signal handler, which has interrupted the watch's event loop."""
+        deadline = now() + seconds
+        while self._is_taking_over and now() < deadline:  # that write must not arrive after the removal
+            yield Sleep(POLL_SECONDS)
+        if not (self._modified and self._uses_offers and seconds > 0):
+            return
+        deadline = now() + seconds
+        offer = put(self._session, self.key, self._written, OFFER_TTL, seconds, prevIndex=str(self._modified))
+        self._modified = (yield from offer).index
+        while self._modified and now() < deadline:
+            yield Sleep(POLL_SECONDS)
+            yield from self._find(seconds)
