@@ -43,6 +43,11 @@ def parsed(parse: Callable[[str], Any]) -> Callable[[click.Context, click.Parame
     return callback
 
 
+def each_parsed(parse: Callable[[str], Any]) -> Callable[[click.Context, click.Parameter, Sequence[str]], list[Any]]:
+    """Like `parsed`, for a repeatable flag."""
+    return lambda context, option, texts: [parsed(parse)(context, option, text) for text in texts]
+
+
 def _directory_at(text: str) -> Directory:
     if sys.platform != "linux":
         raise click.ClickException("the agent needs Linux. On this system, `etcdpyctl dev` runs a cluster")

@@ -57,7 +57,7 @@ class Copy:
         """And of the other hidden directories."""
 
     def connect(self, session: Session, name: str | None = None) -> None:
-        """Creates the `followings`. With a name, they fall back to its directory if the user may not read all services."""
+        """Creates the `followings`. With a name, they fall back to its directory if the rest is unreadable."""
         self._of_entries = [Following(session, one.path, one, expires=True, fallback=name) for one in self.directories]
         self._of_marks = [Following(session, one.marks.directory, one.marks) for one in self._maintained]
         self._of_marks += [Following(session, one.path, one, expires=True) for one in self._hidden]

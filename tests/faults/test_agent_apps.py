@@ -23,6 +23,7 @@ from etcdpy.base.pki.certificates import describe
 from etcdpy.base.pki.files import read_certificate, read_pair
 from etcdpy.client import AsyncClient, EtcdError, PermissionDenied, Unavailable, v3
 from etcdpy.client.http import Request
+from etcdpy.registry import AsyncDiscovery, AsyncRegistration
 from tests.etcdpy.agent.test_commands import agent
 from tests.support.agents import ask, is_served, soon
 from tests.support.agents import hosts as hosts
@@ -116,6 +117,34 @@ def test_an_application_gets_its_prefix_and_plain_hosts_keep_only_the_keys(hosts
             ["v", "/shop/", "read-only", "first"],
         ]
         assert [row.name for row in (await plain.status()).hosts] == ["first", "later", "plain"]
+
+    hosts.run(scenario())
+
+
+def test_an_application_discovers_all_services_and_registers_only_its_own(hosts):
+    async def scenario():
+        first = await hosts.first()
+        plain = await hosts.join("plain", first)
+        shop = await app(plain, "add shop --prefix /a/ --prefix /b/ --service web --service api")
+        await app(first, "add shop --service api --service web --discover --prefix /b/ --prefix /a/")
+        assert "/a/,/b/  read-write,discover,service=api,service=web" in (await app(plain, "list")).stdout
+        with patch.dict(os.environ, variables_in(await app(first, "add viewer --discover"))):
+            viewer = v3.AsyncClient.from_env()
+        place = {"address": "127.0.0.1", "port": 80, "id": "1", "check": "exec:true", "timeout": 60}
+        async with clients(shop) as (old, new), viewer:
+            for key in ("/a/1", "/b/1"):
+                await old.set(key, "")
+                await new.put(key, "")
+            async with AsyncRegistration(new, "web", format="json,grpc", **place), AsyncDiscovery(viewer, "web") as web:
+                assert (await web.choose()).id == "1"
+                assert await viewer.get("services/web/1")
+            assert await old.ls("/services/web") == []
+            refused = (viewer, "web"), (old, "db"), (old, "web-80")
+            await are_denied(*(AsyncRegistration(*one, **place).__aenter__() for one in refused))
+            for path in ("web/", "web/1", "web/api/@1", "web2/@1", "_maintenance/db", "_registrars/a"):
+                for key in (f"/services/{path}", f"/skydns/internal/services/{path}"):
+                    await are_denied(old.set(key, ""), new.put(key, ""), old.delete(key, recursive=True))
+            await are_denied(old.get("/services2"), old.get("/_agent/tokens"), new.put("services/web2/1", ""))
 
     hosts.run(scenario())
 

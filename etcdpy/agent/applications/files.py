@@ -18,10 +18,11 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
+from etcdpy.agent.applications.issuer import UPGRADE_FOR_RIGHTS
 from etcdpy.agent.directory import Directory, replace_file
 from etcdpy.agent.errors import AgentError, Unreachable
 from etcdpy.agent.problems import Problem
-from etcdpy.agent.protocol import commands, messages
+from etcdpy.agent.protocol import commands, messages, versions
 from etcdpy.agent.protocol.dispatch import Request, ResponseT
 from etcdpy.agent.trust import credentials
 from etcdpy.base.moved import logger_name
@@ -69,6 +70,8 @@ class AppFiles:
 
     async def add(self, request: commands.AddApp) -> list[str]:
         """Returns notes for the user. The key is saved first, so that a repeated command finds its own grant."""
+        if not request.rights.is_one_prefix and (await self._ask(messages.Hello())).protocol < versions.EXTENDED_RIGHTS:
+            raise AgentError(UPGRADE_FOR_RIGHTS)
         authority, files = files_of(self._directory, request.name)
         await self._delete_removed()
         key = _read_key(files.key) or credentials.new_key()
@@ -76,9 +79,7 @@ class AppFiles:
         self._directory.apps.chmod(DIRECTORY_MODE)  # Docker may have made it, for a mount
         replace_file(files.key, credentials.text_of_key(key).encode(), OPEN_FILE)
         files.key.parent.chmod(OPEN_FOLDER)
-        granted = await self._ask(
-            messages.IssueApp(request.name, request.prefix, request.is_read_only, credentials.signing_request(key))
-        )
+        granted = await self._ask(messages.IssueApp(**vars(request), key=credentials.signing_request(key)))
         replace_file(authority, self._directory.authority.certificate.read_bytes(), OPEN_FILE)
         replace_file(files.certificate, credentials.text_of(granted.certificate).encode(), OPEN_FILE)
         return granted.notes

@@ -32,6 +32,14 @@ log = logging.getLogger(logger_name(__name__))
 MOST_OF_HOST: Final = 200
 """So that one host can't fill the roster."""
 UPGRADE_FIRST: Final = "applications need version 0.7.0 on all hosts with a member. Upgrade and start their agents"
+UPGRADE_FOR_RIGHTS: Final = (
+    "--discover, --service and a repeated --prefix need version 0.8.0 on this host and on all server hosts. Upgrade"
+    " and start their agents"
+)
+UPGRADE_FOR_SERVICES: Final = (
+    "applications with --service need version 0.8.0 on all hosts, because an older agent would let them capture other"
+    " names. Upgrade and start the agent on"
+)
 FIRST_APP: Final = (
     "The cluster now has users, in both APIs:",
     "- Hosts with a member are the user root. Plain hosts keep all keys, but can no longer change members or users,",
@@ -57,7 +65,7 @@ class AppIssuer:
         return [grant for grant in self.roster.grants if not grant.is_removed]
 
     async def list_apps(self, _: messages.ListApps, caller: Caller) -> messages.AppList:
-        rows = [[one.name, one.rights.prefix, one.rights.access, self.roster.name_of(one.host)] for one in self._grants]
+        rows = [[one.name, *one.rights.columns, self.roster.name_of(one.host)] for one in self._grants]
         removed = [one.id for one in self.roster.grants if one.is_removed and one.host == caller.id]
         return messages.AppList(sorted(rows), removed)
 
@@ -65,12 +73,9 @@ class AppIssuer:
         """A repeated call has the same result."""
         host, user = caller.id, caller.user
         key = credentials.key_in_request(request.key)
-        rights = Rights(request.prefix, request.is_read_only)
+        rights = request.rights
         grant = Grant(credentials.host_id(key), request.name, host, rights)
-        if not await presence.all_support(
-            versions.APPLICATIONS, self.directory, self.state, await self.store.members()
-        ):
-            raise AgentError(UPGRADE_FIRST)
+        await self._refuse_old_agents(rights)
         before = await self.users.read()
         if user != credentials.ROOT and not await self.users.has_all_keys(user, before):
             raise AgentError(
@@ -83,18 +88,45 @@ class AppIssuer:
         await self.exchange()
         await self.users.reconcile()
         self._refuse_conflict(grant)  # the store may have told of its removal
-        log.info("%s on %s has got %s, %s", grant.name, self.roster.name_of(host), rights.prefix, rights.access)
+        log.info("%s on %s has got %s, %s", grant.name, self.roster.name_of(host), *rights.columns)
         # It begins with this host's own certificate, which the members accept even if this clock is days ahead.
         own = read_certificate(self.directory.client.certificate)
         certificate = credentials.certify(self.authority, grant.user, key, own)
         return messages.AppIssued(certificate, self._notes(before))
+
+    async def _refuse_old_agents(self, rights: Rights) -> None:
+        """The roster's grants show what all hosts support, even those that are down: older agents can't join later."""
+        known = [grant.rights for grant in self._grants]
+        members = await self.store.members()
+        if not await presence.all_support(versions.APPLICATIONS, self.directory, self.state, members):
+            raise AgentError(UPGRADE_FIRST)
+        is_first = not rights.is_one_prefix and all(other.is_one_prefix for other in known)
+        if is_first and not await presence.all_support(versions.EXTENDED_RIGHTS, self.directory, self.state, members):
+            raise AgentError(UPGRADE_FOR_RIGHTS)
+        if rights.services and not any(other.services for other in known):
+            client_hosts = {host.name for host in self.roster.present} - {member.name for member in members}
+            reports = await self.store.reports()
+            for name in sorted(client_hosts):
+                release = str(reports.get(name, {}).get("version", ""))
+                if versions.implied_by_release(release) < versions.RESTRICTED_ENTRIES:
+                    raise AgentError(f"{UPGRADE_FOR_SERVICES} {name}, or remove that host")
+
+    def refuse_old_candidate(self, candidate: messages.Candidate, *, has_member: bool) -> None:
+        """Raise AgentError if a joining agent is too old to enforce the rights of the existing applications."""
+        for grant in self._grants:
+            if has_member and candidate.protocol < versions.APPLICATIONS:
+                raise AgentError(UPGRADE_FIRST)
+            if has_member and candidate.protocol < versions.EXTENDED_RIGHTS and not grant.rights.is_one_prefix:
+                raise AgentError(UPGRADE_FOR_RIGHTS)
+            if candidate.protocol < versions.RESTRICTED_ENTRIES and grant.rights.services:
+                raise AgentError(f"{UPGRADE_FOR_SERVICES} {candidate.name}")
 
     def _refuse_conflict(self, grant: Grant) -> None:
         grants = self._grants
         for other in grants:
             if other.name == grant.name and other.rights != grant.rights:
                 raise AgentError(
-                    f"{grant.name} already has {other.rights.prefix}, {other.rights.access}. Give the same flags or"
+                    f"{grant.name} already has {', '.join(other.rights.columns)}. Give the same flags or"
                     f" another name, or first run `etcdpyctl agent app remove {grant.name}` on a host with a member"
                 )
         if grant in grants:

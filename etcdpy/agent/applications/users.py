@@ -14,6 +14,7 @@ import secrets
 from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
+from etcdpy.agent.applications.permissions import READ, v2_permissions, v3_permissions
 from etcdpy.agent.store import Store
 from etcdpy.agent.trust.credentials import PLAIN_PREFIX, ROOT
 from etcdpy.agent.trust.entries import Host
@@ -29,9 +30,7 @@ TOMBSTONES: Final = "agent-removed"
 """A role of v3 that nobody has, with a permission for each tombstone. Any host could forge or delete a key instead."""
 GUEST: Final = "guest"
 """v2's role for a certificate that is no user. Unless it exists, enabling authentication gives it all keys."""
-ALL_KEYS: Final = Rights("", is_read_only=False)
-READ, READ_WRITE = 0, 2
-"""v3's types of permissions."""
+ALL_KEYS: Final = Rights(("",), is_read_only=False)
 RETRIES: Final = 8
 RETRY_SECONDS: Final = 0.5
 
@@ -174,12 +173,11 @@ class Users:
             return
         if name not in found.v3_roles:
             await self._v3.call("Auth.RoleAdd", name=name)
-        permission = {"permType": READ if rights.is_read_only else READ_WRITE, **key_range(rights.prefix, prefix=True)}
-        await self._v3.call("Auth.RoleGrantPermission", name=name, perm=permission)
+        for prefix, kind in v3_permissions(rights).items():
+            permission = {"permType": kind, **key_range(prefix, prefix=True)}
+            await self._v3.call("Auth.RoleGrantPermission", name=name, perm=permission)
         if name not in found.v2_roles:
-            patterns = cluster.permissions(f"{rights.prefix or '/'}*", read=True, write=not rights.is_read_only)
-            if rights.prefix.endswith("/"):  # the same directory, as people type it
-                patterns["kv"]["read"].append(rights.prefix.removesuffix("/"))
+            patterns = {"kv": v2_permissions(rights)}
             await self._v2.run(cluster.change_role(self._v2.session, name, permissions=patterns))
 
     async def _add_user(self, name: str, role: str, found: Accounts) -> None:

@@ -6,8 +6,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from etcdpy.agent.protocol import versions
 from etcdpy.agent.protocol.dispatch import Request, Response
-from etcdpy.agent.protocol.messages import AppName, Prefix
+from etcdpy.agent.protocol.messages import Application, AppName
 
 
 @dataclass(frozen=True)
@@ -16,6 +17,7 @@ class Readiness(Response):
     """Whether startup has completed. It stays true during a later outage."""
     staleness: str = ""
     """A note for `status` while DNS serves stale entries. Without a quorum, the agent's report can't carry it."""
+    protocol: int = versions.CURRENT
 
 
 @dataclass(frozen=True)
@@ -46,10 +48,8 @@ class AppAdded(Response):
 
 
 @dataclass(frozen=True)
-class AddApp(Request[AppAdded], call="add_app"):
-    name: AppName
-    prefix: Prefix
-    is_read_only: bool
+class AddApp(Request[AppAdded], Application, call="add_app"):
+    pass
 
 
 @dataclass(frozen=True)

@@ -4,7 +4,7 @@ Field names are the wire format, so they never change, and a new field needs a d
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from typing import Annotated, TypeAlias
 
 from cryptography import x509
@@ -14,7 +14,7 @@ from etcdpy.agent.protocol import versions
 from etcdpy.agent.protocol.dispatch import Request, Response
 from etcdpy.agent.trust import credentials
 from etcdpy.agent.trust.entries import Entry
-from etcdpy.agent.trust.grants import parse_app_name, parse_prefix
+from etcdpy.agent.trust.grants import Rights, parse_app_name, parse_prefix, parse_service
 from etcdpy.agent.trust.roster import parse_name
 
 
@@ -27,6 +27,7 @@ IpAddress: TypeAlias = Annotated[str, parse_address]
 SigningRequest: TypeAlias = Annotated[str, _verified_signing_request]
 AppName: TypeAlias = Annotated[str, parse_app_name]
 Prefix: TypeAlias = Annotated[str, parse_prefix]
+Service: TypeAlias = Annotated[str, parse_service]
 
 # Joining
 
@@ -160,12 +161,25 @@ class AppIssued(Response):
 
 
 @dataclass(frozen=True)
-class IssueApp(Request[AppIssued], call="add_app"):
-    """Grant a prefix to an application on the caller's host. Idempotent."""
+class Application:
+    """The arguments of `app add`."""
 
     name: AppName
-    prefix: Prefix
+    prefixes: list[Prefix]
     is_read_only: bool
+    _: KW_ONLY
+    discover: bool = False
+    services: list[Service] = field(default_factory=list)
+
+    @property
+    def rights(self) -> Rights:
+        return Rights.of(self.prefixes, self.is_read_only, self.discover, self.services)
+
+
+@dataclass(frozen=True)
+class IssueApp(Request[AppIssued], Application, call="add_app"):
+    """Grant rights to an application on the caller's host. Idempotent."""
+
     key: SigningRequest
 
 

@@ -18,7 +18,8 @@ from etcdpy.agent.trust.credentials import is_peer_name
 OLDEST: Final = 1
 """Release 0.6.0."""
 _RELEASE_0_7: Final = 2
-CURRENT: Final = 3
+_RELEASE_0_8: Final = 3
+CURRENT: Final = _RELEASE_0_8
 
 APPLICATIONS: Final = _RELEASE_0_7
 """An older agent would treat an application as a host."""
@@ -27,16 +28,25 @@ ADDRESS_CLAIMS: Final = _RELEASE_0_7
 PEER_NAMES: Final = _RELEASE_0_7
 """An older agent's member needs IP addresses in peer URLs."""
 PROBES: Final = _RELEASE_0_7
+EXTENDED_RIGHTS: Final = _RELEASE_0_8
+"""An older agent can neither grant nor revoke rights other than one prefix."""
+RESTRICTED_ENTRIES: Final = _RELEASE_0_8
+"""An older agent's DNS server and catalog would let an application's entry capture other services."""
 
 _REQUEST_FIELD_OF_0_7: Final = {"check": "knows_apps", "join": "knows_apps", "hosts": "claims"}
 
 
 def adapt_outgoing_request(call: str, request: Message) -> Message:
-    """Add the field without which 0.7.0 would take this agent for 0.6.0."""
+    """Add the fields that 0.7.0 needs. Without `knows_apps`, it would take this agent for 0.6.0. Without `prefix`, it
+    refuses the request, which is better than granting only some of the rights."""
+    if call == "add_app" and len(request["prefixes"]) == 1 and not (request["discover"] or request["services"]):
+        return {**request, "prefix": request["prefixes"][0]}
     return {**request, "knows_apps": True} if call in ("check", "join") else request
 
 
 def adapt_incoming_request(call: str, request: Message) -> Message:
+    if call == "add_app" and "prefix" in request:
+        return {"prefixes": [request["prefix"]], **request}
     if field := _REQUEST_FIELD_OF_0_7.get(call):
         return _with_protocol(request, field)
     return request
@@ -45,6 +55,8 @@ def adapt_incoming_request(call: str, request: Message) -> Message:
 def adapt_response(call: str, response: Message) -> Message:
     if call == "hello":
         return _with_protocol(response, "host")
+    if call == "ready":
+        return {"protocol": _RELEASE_0_7, **response}
     if call == "check":  # 0.6.0 doesn't say, and "no" would make the caller set its data aside
         return {"has_member": True, **response}
     return response
@@ -56,7 +68,7 @@ def _with_protocol(message: Message, field_of_0_7: str) -> Message:
 
 def implied_by_release(release: str) -> int:
     """A lower bound for an agent that can't be called, from the release in its report. That may be empty."""
-    return OLDEST if release in ("", "0.6.0") else _RELEASE_0_7
+    return {"": OLDEST, "0.6.0": OLDEST, "0.7.0": _RELEASE_0_7}.get(release, _RELEASE_0_8)
 
 
 def implied_by_peer_hosts(peer_hosts: Iterable[str]) -> int:

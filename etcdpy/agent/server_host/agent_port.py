@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from etcdpy.agent import presence
 from etcdpy.agent.addresses import AGENT_PORT
-from etcdpy.agent.applications.issuer import UPGRADE_FIRST, AppIssuer
+from etcdpy.agent.applications.issuer import AppIssuer
 from etcdpy.agent.applications.users import Users
 from etcdpy.agent.directory import Directory, State
 from etcdpy.agent.errors import REMOVED, AgentError, Removed
@@ -193,8 +193,7 @@ class AgentPort:
             self._roster.refuse_if_full(id)
             if not self._roster.get(id):
                 await self._refuse_administrator(name)
-        elif request.protocol < versions.APPLICATIONS and any(not one.is_removed for one in self._roster.grants):
-            raise AgentError(UPGRADE_FIRST)
+        self.apps.refuse_old_candidate(request, has_member=token.is_for_member)
         for member in await self._store.members() if token.is_for_member else ():
             if member.name not in ("", name) and member.address == address:
                 raise AgentError(

@@ -5,6 +5,9 @@ this module is the only one that knows how a grant is packed into them:
 
     ["3fa9…", 0, 2, "web1", "10.0.0.1"]
     ["77c0…", 0, 1, "app:shop", "3fa9… read-write /shop/"]
+    ["91be…", 0, 0, "app:blog", '["3fa9…", ["/a/", "/b/"], false, true, ["blog"]]']
+
+The last form is for rights other than one prefix. Version 0.7.0 passes it on without granting anything.
 """
 
 from __future__ import annotations
@@ -12,6 +15,7 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
@@ -22,6 +26,8 @@ _GRANT_MARK: Final = "app:"
 """No host name contains a colon."""
 _GRANT_VERSION: Final = 1
 """A grant never changes."""
+_JSON_GRANT_VERSION: Final = 0
+"""Higher numbers occur in rows that 0.6.0 has changed."""
 
 
 class Host(NamedTuple):
@@ -57,8 +63,12 @@ Row: TypeAlias = tuple[str, float, int, str, str]
 def to_row(entry: Entry) -> Row:
     if not isinstance(entry, Grant):
         return entry
-    content = f"{entry.host} {entry.rights.access} {entry.rights.prefix}"
-    return entry.id, entry.removed_for, _GRANT_VERSION, _GRANT_MARK + entry.name, content
+    rights = entry.rights
+    if rights.is_one_prefix:
+        version, content = _GRANT_VERSION, f"{entry.host} {rights.access} {rights.prefixes[0]}"
+    else:
+        version, content = _JSON_GRANT_VERSION, json.dumps([entry.host, *rights])
+    return entry.id, entry.removed_for, version, _GRANT_MARK + entry.name, content
 
 
 def from_row(row: object) -> Entry:
@@ -72,9 +82,16 @@ def from_row(row: object) -> Entry:
 
 
 def _unpack_grant(id: str, removed_for: float, version: int, name: str, content: str) -> Grant | UnreadableGrant:
+    application = name.removeprefix(_GRANT_MARK)
     match content.split(" ", 2):
         case [host, "read-only" | "read-write" as access, prefix] if version == _GRANT_VERSION:
-            return Grant(id, name.removeprefix(_GRANT_MARK), host, Rights(prefix, access == "read-only"), removed_for)
+            return Grant(id, application, host, Rights((prefix,), access == "read-only"), removed_for)
+    with suppress(ValueError, RecursionError):
+        match json.loads(content):
+            case [str(host), list(prefixes), bool(is_read_only), bool(may_discover), list(services)]:
+                if version == _JSON_GRANT_VERSION and all(isinstance(one, str) for one in prefixes + services):
+                    rights = Rights(tuple(prefixes), is_read_only, may_discover, tuple(services))
+                    return Grant(id, application, host, rights, removed_for)
     return UnreadableGrant(id, removed_for, version, name, content)
 
 

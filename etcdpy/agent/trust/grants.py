@@ -1,4 +1,4 @@
-"""An application's right to a prefix.
+"""An application's rights to key prefixes and to the service registry.
 
 Each host on which it was added has its own key for it, and so its own *grant*. The name of the grant's user contains
 the id of that key. So a later application with the same name brings no earlier certificate back to life.
@@ -9,18 +9,55 @@ and the CRL has the removed ones."""
 from __future__ import annotations
 
 import re
-from typing import Final, NamedTuple
+from collections.abc import Collection
+from typing import Final, NamedTuple, Self
+
+from etcdpy.agent.errors import AgentError
 
 LONGEST_NAME: Final = 40
 LONGEST_PREFIX: Final = 255
+MOST_OF_EACH: Final = 16
+"""Prefixes and services of one application. Every exchange of the roster includes them."""
 AGENTS_KEYS: Final = "/_agent/"
 
 _NAME: Final = re.compile(rf"[a-z0-9][a-z0-9_.-]{{0,{LONGEST_NAME - 1}}}")
+_SERVICE: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,126}")
 
 
 class Rights(NamedTuple):
-    prefix: str
+    prefixes: tuple[str, ...]
     is_read_only: bool
+    """Applies to the prefixes."""
+    may_discover: bool = False
+    services: tuple[str, ...] = ()
+    """The names that the application may register."""
+
+    @classmethod
+    def of(cls, prefixes: Collection[str], is_read_only: bool, discover: bool, services: Collection[str]) -> Self:
+        """Normalize the flags of `app add`, so that their order doesn't matter. Raises AgentError."""
+        if not (prefixes or discover or services):
+            raise AgentError("an application needs at least one of --prefix, --discover and --service")
+        if is_read_only and services and not prefixes:
+            raise AgentError("--read-only applies to --prefix, not to --service. To only read services, use --discover")
+        for flag, values in (("--prefix", prefixes), ("--service", services)):
+            if len(values) > MOST_OF_EACH:
+                raise AgentError(f"{flag} is given {len(values)} times, but the limit is {MOST_OF_EACH}")
+        is_read_only = is_read_only and bool(prefixes)
+        return cls(tuple(sorted({*prefixes})), is_read_only, discover or bool(services), tuple(sorted({*services})))
+
+    @property
+    def is_one_prefix(self) -> bool:
+        """Whether agents of 0.7.0 can represent these rights."""
+        return len(self.prefixes) == 1 and not self.may_discover
+
+    @property
+    def columns(self) -> tuple[str, str]:
+        """The prefixes and the kinds of access, for `app list`."""
+        kinds = [self.access] if self.prefixes else []
+        if self.may_discover:
+            kinds.append("discover")
+        kinds += [f"service={name}" for name in self.services]
+        return ",".join(self.prefixes) or "-", ",".join(kinds)
 
     @property
     def access(self) -> str:
@@ -54,6 +91,13 @@ def parse_app_name(text: str) -> str:
         raise ValueError(
             f"{text[:100]!r}: expected at most {LONGEST_NAME} lower-case letters, digits, dots, dashes or underscores"
         )
+    return text
+
+
+def parse_service(text: str) -> str:
+    """The name becomes part of a permission, so it can't contain `/` or `*`. Raises ValueError."""
+    if not _SERVICE.fullmatch(text):
+        raise ValueError(f"{text[:100]!r}: expected a name such as shop-api, of at most 127 letters, digits or ._-")
     return text
 
 

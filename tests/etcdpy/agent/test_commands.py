@@ -51,6 +51,8 @@ def agent(directory, line):
         *((f"token --ttl {ttl}", f"--ttl '{ttl}': expected") for ttl in ("24", "0s", "-1h", "9999999h")),
         *((command, "belongs to no cluster") for command in ("token", "status", "env")),
         *((f"app add {name} --prefix /a/", f"name '{name}': expected") for name in ("../a", "a:b", "a" * 41)),
+        *((f"app add a --service {one}", f"--service '{one}': ") for one in ("a*", "a/b", "..", "_maintenance")),
+        ("app add a", "an application needs at least one of"),
         *((f"app add a --prefix {one}", f"--prefix '{one}': ") for one in ("a", "/", "/a/*", "/a/../", "/_agent/a")),
         ("remove a", "no agent is running"),
     ],

@@ -125,7 +125,7 @@ def test_grants_keep_their_stored_format_and_end_with_their_host(tmp_path):
     roster = Roster(Directory(tmp_path), AUTHORITY)
     roster.merge(map(from_row, ROWS))
     assert json.loads(Directory(tmp_path).roster.read_text()) == ROWS
-    assert roster.grants == [Grant(IDS[1], "shop", IDS[0], Rights("/my shop/", is_read_only=True))]
+    assert roster.grants == [Grant(IDS[1], "shop", IDS[0], Rights(("/my shop/",), is_read_only=True))]
     roster.remove(IDS[0])
     assert roster.grants[0].is_removed
 
