@@ -135,7 +135,7 @@ class _Registered(Generic[AnyClient]):
     def _begin(self) -> None:
         """For each block, there is a new entry. It belongs to the process that begins the block."""
         self._process = os.getpid()
-        self._entry = SharedEntry(self._etcd.session, self._key, ttl=self._ttl)
+        self._entry = SharedEntry(self._etcd.session, self._key, ttl=self._ttl, port=self._described.port)
         described = replace(self._described, registered=int(time.time()))
         hint = partial(loopback_hint, described.address, described.port) if described.protocol == "tcp" else str
         self._checking = Checking(described, self._check, self._policy, hint=hint)

@@ -4,15 +4,19 @@ The workers of a web server listen on one port, so they all register the same ke
 the others stand by. If the owner simply deleted the key on exit, the service would vanish although its other workers
 are still serving. So every process watches the key, and an owner that has seen another writer *offers* the key first:
 
-    owner      shortens the TTL to `OFFER_TTL`, and waits for a change
+    owner      shortens the TTL, and waits for a change
     standby    sees the short TTL, and overwrites the key
     owner      deletes the key only if it still owns it
 
-If the key is deleted or expires anyway, a standby recreates it immediately."""
+If the key is deleted or expires anyway, a standby recreates it immediately.
+
+There may be no standby, because gunicorn's workers tend to reach `--max-requests` together. Its master keeps accepting
+connections meanwhile, so a worker that is being replaced leaves its offer open instead of deleting the key."""
 
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
@@ -25,10 +29,12 @@ from etcdpy.client.values import Event, Resync
 from etcdpy.client.watching import REMOVALS, Watching
 from etcdpy.registry.entry import REMOVE_SECONDS, Entry
 from etcdpy.registry.restricted import restricted_key
+from etcdpy.registry.system import parent_listens_on
 
 log = logging.getLogger(__name__)
 
-OFFER_TTL: Final = 2
+OFFER_TTL: Final = 10
+"""Long enough for a new worker to start. It is at most two thirds of the usual TTL, so that standbys recognize it."""
 OFFER_SECONDS: Final = 0.5
 """How long the owner waits for a standby. The removal of the last worker's entry is delayed by this much."""
 POLL_SECONDS: Final = 0.01
@@ -36,16 +42,23 @@ UNWRITTEN_SECONDS: Final = 0.5
 """The watch starts after the first write, and checks for it at this interval."""
 
 
+def _is_being_replaced(port: int) -> bool:
+    """Whether this exiting process is a worker of a gunicorn that keeps running. On shutdown, gunicorn's master closes
+    its socket before it stops the workers. Other servers give no such sign."""
+    return os.environ.get("SERVER_SOFTWARE", "").startswith("gunicorn/") and parent_listens_on(port)
+
+
 class SharedEntry(Entry):
     """Run `watch` concurrently with the loop that runs `update`."""
 
-    def __init__(self, session: Session, key: str, *, ttl: int | None) -> None:
+    def __init__(self, session: Session, key: str, *, ttl: int | None, port: int) -> None:
         super().__init__(session, key, ttl=ttl)
         self.is_restricted = False
         self._watching: Watching | None = None
-        self._uses_offers = ttl is None or ttl > OFFER_TTL
+        self._port = port
+        self._offer_ttl = OFFER_TTL if ttl is None else min(OFFER_TTL, 2 * ttl // 3)
         self._is_offered = self._is_vacant = False  # set by `watch`, and reset by `update`
-        self._is_leaving = self._is_taking_over = False
+        self._is_leaving = self._is_updating = False
 
     @property
     def stream(self) -> Stream | None:
@@ -59,7 +72,7 @@ class SharedEntry(Entry):
         try:
             while True:
                 self._observe((yield from self._watching.next()))
-                if self._is_offered or self._is_vacant:
+                if (self._is_offered or self._is_vacant) and not self._is_leaving:
                     wake()
         except EtcdError as error:
             log.warning("can't watch %s, so taking over from another process will be slow: %s", self.key, error)
@@ -71,23 +84,24 @@ class SharedEntry(Entry):
             self._is_vacant = self._is_shared
         elif change.action == "set":
             self._is_shared = True
-        elif self._uses_offers and change.node.ttl is not None and change.node.ttl <= OFFER_TTL:
+        elif change.node.ttl and change.node.ttl <= self._offer_ttl:
             self._is_offered = True
 
     def _update(self) -> Flow[None]:
         if self._is_leaving and not self._is_over:
             return
-        self._is_taking_over = self._is_offered or self._is_vacant
-        is_offered, self._is_offered, self._is_vacant = self._is_offered, False, False
+        is_offered, is_vacant = self._is_offered, self._is_vacant
+        self._is_offered = self._is_vacant = False
+        self._is_updating = True
         if is_offered and self._wanted is not None:
             self._lost()
             self.try_again(replaces=True)
-        elif self._is_taking_over:
+        elif is_vacant:
             self.make_due()
         try:
             yield from super()._update()
         finally:
-            self._is_taking_over = False
+            self._is_updating = False
         self._is_shared |= self.is_taken
 
     def _create(self, value: str) -> Flow[None]:
@@ -108,21 +122,29 @@ class SharedEntry(Entry):
     def remove(self, seconds: float = REMOVE_SECONDS) -> Flow[None]:
         deadline = now() + seconds
         was_leaving, self._is_leaving = self._is_leaving, True
-        if self._is_shared and not was_leaving:
+        is_replaced = not was_leaving and self._ttl is not None and _is_being_replaced(self._port)
+        if is_replaced or (self._is_shared and not was_leaving):
+            step = min(OFFER_SECONDS, seconds / 4)
             with suppress(EtcdError):  # the key has a new owner, or the removal will report the error
-                yield from self._offer(min(OFFER_SECONDS, seconds / 3))
+                if (yield from self._offer(step)) and not is_replaced:
+                    yield from self._await_takeover(step)
+        if is_replaced:
+            self._modified, self._may_exist = 0, False
         yield from super().remove(deadline - now())
 
-    def _offer(self, seconds: float) -> Flow[None]:
+    def _offer(self, seconds: float) -> Flow[bool]:
+        deadline = now() + seconds
+        while self._is_updating and now() < deadline:  # a takeover must not arrive after the removal
+            yield Sleep(POLL_SECONDS)
+        if not (self._modified and self._offer_ttl and seconds > 0):
+            return False
+        offer = put(self._session, self.key, self._written, self._offer_ttl, seconds, prevIndex=str(self._modified))
+        self._modified = (yield from offer).index
+        return True
+
+    def _await_takeover(self, seconds: float) -> Flow[None]:
         """Poll, because this may run in a signal handler, which has interrupted the watch's event loop."""
         deadline = now() + seconds
-        while self._is_taking_over and now() < deadline:  # that write must not arrive after the removal
-            yield Sleep(POLL_SECONDS)
-        if not (self._modified and self._uses_offers and seconds > 0):
-            return
-        deadline = now() + seconds
-        offer = put(self._session, self.key, self._written, OFFER_TTL, seconds, prevIndex=str(self._modified))
-        self._modified = (yield from offer).index
         while self._modified and now() < deadline:
             yield Sleep(POLL_SECONDS)
             yield from self._find(seconds)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 import socket
 import struct
 import sys
@@ -97,4 +98,21 @@ def _is_taken(family: socket.AddressFamily, port: int) -> bool:
             probe.bind(("", port))
     except OSError as error:
         return error.errno == errno.EADDRINUSE
+    return False
+
+
+def parent_listens_on(port: int) -> bool:
+    """Whether the parent process holds a listening TCP socket with this port. False if that is unknown: on macOS, or
+    if the parent runs as another user."""
+    sockets = set()
+    for table in ("/proc/net/tcp", "/proc/net/tcp6"):
+        with suppress(OSError), open(table) as lines:
+            for _, local, _, state, *rest in map(str.split, lines):
+                if state == "0A" and local.endswith(f":{port:04X}"):  # 0A is LISTEN
+                    sockets.add(f"socket:[{rest[5]}]")
+    with suppress(OSError):
+        for descriptor in Path(f"/proc/{os.getppid()}/fd").iterdir():
+            with suppress(FileNotFoundError):  # closed meanwhile
+                if os.readlink(descriptor) in sockets:
+                    return True
     return False

@@ -17,7 +17,7 @@ from etcdpy.agent.addresses import client_url, peer_url
 from etcdpy.agent.applications.files import AppFiles, files_of
 from etcdpy.agent.applications.users import Users
 from etcdpy.agent.errors import AgentError
-from etcdpy.agent.protocol import calls, wire
+from etcdpy.agent.protocol import calls, messages, wire
 from etcdpy.agent.trust import credentials
 from etcdpy.base.pki.certificates import describe
 from etcdpy.base.pki.files import read_certificate, read_pair
@@ -145,6 +145,10 @@ def test_an_application_discovers_all_services_and_registers_only_its_own(hosts)
                 for key in (f"/services/{path}", f"/skydns/internal/services/{path}"):
                     await are_denied(old.set(key, ""), new.put(key, ""), old.delete(key, recursive=True))
             await are_denied(old.get("/services2"), old.get("/_agent/tokens"), new.put("services/web2/1", ""))
+        key = credentials.signing_request(credentials.new_key())
+        older = messages.Check(str(await first.token()), "older", plain.address, key, protocol=2)
+        with pytest.raises(AgentError, match="Upgrade and start the agent on older"):
+            await calls.ask(first.address, calls.context_of(plain.directory), older, 30)
 
     hosts.run(scenario())
 

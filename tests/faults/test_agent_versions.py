@@ -28,6 +28,12 @@ def test_hosts_join_use_and_leave_a_server_host_of_another_version(agents, previ
     if has_apps:
         plain.ask("app add shop --prefix /shop/ --read-only")
         assert plain.ask("app list").split()[-4:] == ["shop", "/shop/", "read-only", "plain"]
+        newer = plain if is_server_old else first
+        with pytest.raises(AssertionError, match=r"need version 0\.8\.0"):
+            newer.ask("app add web --service web")
+        if not is_server_old:
+            first.ask("app add viewer --discover")
+            assert plain.ask("app list").split()[-4:] == ["viewer", "-", "discover", "first"]
 
     if is_server_old:  # an old member can't join a cluster whose version has risen
         second.start("--join", first.address, token=first.ask("token --member"))

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
 from etcdpy.registry.containers import traefik
+from etcdpy.registry.containers.checked import docker_reason
 from etcdpy.registry.containers.container import Container, Port
 from etcdpy.registry.containers.ignored import ignored_settings
 from etcdpy.registry.containers.names import Naming, names_of, relative
@@ -194,7 +195,7 @@ def _services(
         checks += plan is not None
         if plan and checks > MOST_CHECKS:
             warn(f"only {MOST_CHECKS} of its checks are run, and the other ports with a check are critical")
-            instance, plan = replace(instance, health=CRITICAL), None
+            instance, plan = replace(instance, health=CRITICAL, health_reason="too many health checks"), None
         yield _Service(instance, plan, container, port, bool(own.get("id")) or "/" in instance.name)
     if places or not settings.of(0).get("ignore"):
         registered = {port.number for port in places}
@@ -233,7 +234,7 @@ def _with_plan(
     if not problem:
         return instance, plan
     warn(f"{instance.name} is critical: {problem}")
-    return replace(instance, health=CRITICAL), None
+    return replace(instance, health=CRITICAL, health_reason=problem), None
 
 
 def _is_wanted(container: Container, settings: ContainerSettings, port: Port, rules: Rules) -> bool:
@@ -313,6 +314,7 @@ def _instance(
         rules.host,
         container.started,
         tuple(sorted(attributes.keys() & settings.from_environment - rules.published)),
+        health_reason=docker_reason(container),
     )
 
 

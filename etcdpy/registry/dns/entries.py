@@ -89,7 +89,8 @@ def read_service(
         return None
     if not skydns:
         texts = [f"{key}={text}" for key, text in instance.published_attributes.items()]
-    service = Service(texts, instance.address, instance.port, instance.protocol, instance.tags)
+    tags = () if instance.is_restricted else instance.tags
+    service = Service(texts, instance.address, instance.port, instance.protocol, tags)
     return _with_skydns(service, skydns) if skydns else service
 
 
@@ -116,6 +117,8 @@ def bids_in_dns(path: Sequence[str], instance: Instance | None) -> list[Bid]:
         bid._replace(name=".".join(reversed(bid.name.split("/")))) if "/" in bid.name else bid
         for bid in bids_of(instance)
     ]
+    if instance.is_restricted:
+        return own
     above = [Bid(".".join(reversed(path[:end])), Reason.CHOSEN) for end in range(1, len(path) - 1)]
     parts = [part for part in (instance.id, *instance.tags) if ":" not in part and "=" not in part]
     return [*own, *above, *(Bid(f"{part}.{name}", Reason.PART) for part in parts)]
@@ -180,7 +183,7 @@ class Encoder:
         entry |= dict.fromkeys(self._encoded({*in_project} & {*owned}), InProject(records))
         if address:
             entry[host] = {kind_of(where): [where]}
-        if address and not _hidden_parts(path):
+        if address and not _hidden_parts(path) and not (instance and instance.is_restricted):
             back = [record(PTR, ttl, one) for one in self._encoded([key_name] if has_key_name else owned[:1])]
             entry[reverse] = {PTR: back[-1:]}
             if second:

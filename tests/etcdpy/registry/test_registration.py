@@ -297,7 +297,6 @@ def test_a_worker_that_exits_hands_its_entry_over_without_a_gap(etcd, library, m
         return library.register("web", port, id="1", ttl=6000, interval=600, tags=[tag])
 
     with listening() as port, worker("first"), etcd.watch(KEY, timeout=60) as watch, monkeypatch.context() as patient:
-        patient.setattr(shared_entry, "OFFER_TTL", 60)
         patient.setattr(shared_entry, "OFFER_SECONDS", 30)
         patient.setattr("etcdpy.registry.registered_keys.REMOVE_SECONDS", 90)
         with worker("second"):

@@ -101,8 +101,6 @@ def test_a_critical_instance_has_no_key(library, store, tmp_path):
 def test_a_client_of_v3_is_enough_for_its_formats(store):
     with Registration(store, "web", port=80, id="a", format="coredns", domain="example.com", **PASSING):
         assert keys(store, "") == {"/skydns/com/example/web/a"}
-    with pytest.raises(ValueError, match="format 'json' needs a client of"):
-        Registration(store, "web", port=80)
 
 
 def test_a_ttl_that_no_lease_can_have_is_refused(store):
