@@ -185,13 +185,17 @@ def _read_json(name: str, id: str, fields: dict[str, Any]) -> Instance | None:
     if not is_valid or not address:
         return None
     place = address, fields["port"], protocol
-    details = tags, attributes, health, host, registered, tuple(unpublished)
     reason, changed = fields.get("health_reason"), fields.get("health_changed")
     return Instance(
         name,
         id,
         *place,
-        *details,
+        tags,
+        attributes,
+        health,
+        host,
+        registered,
+        tuple(unpublished),
         bids=_read_bids(fields.get("names", ()), name),
         health_reason=one_line(reason) if isinstance(reason, str) and health == CRITICAL else "",
         health_changed=changed if type(changed) is int else None,

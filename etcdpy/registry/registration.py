@@ -96,7 +96,7 @@ class _Registered(Generic[AnyClient]):
         """
         self._given_address, self._given_id, self._given_host, self._given_check = address, id, host, check
         protocol = protocol or ("udp" if check == "udp" else "tcp")
-        self._given_client = etcd
+        self._given_client: AnyClient | v3.Client | v3.AsyncClient = etcd
         self._described = Instance(
             checked_part("name", name),
             "",  # the id and the address come from `_place_at`
@@ -161,6 +161,7 @@ class _Registered(Generic[AnyClient]):
         assert self._format
         checked = self._checking.instance
         self._entry.value = entry_value(checked, self._format) if checked else None
+        self._entry.is_passing = checked is not None and checked.health != CRITICAL
         return self._entry.update()
 
     def _raise_mistake(self) -> None:

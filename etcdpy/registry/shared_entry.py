@@ -42,8 +42,8 @@ UNWRITTEN_SECONDS: Final = 0.5
 """The watch starts after the first write, and checks for it at this interval."""
 
 
-def _is_being_replaced(port: int) -> bool:
-    """Whether this exiting process is a worker of a gunicorn that keeps running. On shutdown, gunicorn's master closes
+def _has_running_master(port: int) -> bool:
+    """Whether this process is a worker of a gunicorn that keeps running. On shutdown, gunicorn's master closes
     its socket before it stops the workers. Other servers give no such sign."""
     return os.environ.get("SERVER_SOFTWARE", "").startswith("gunicorn/") and parent_listens_on(port)
 
@@ -54,6 +54,7 @@ class SharedEntry(Entry):
     def __init__(self, session: Session, key: str, *, ttl: int | None, port: int) -> None:
         super().__init__(session, key, ttl=ttl)
         self.is_restricted = False
+        self.is_passing = False
         self._watching: Watching | None = None
         self._port = port
         self._offer_ttl = OFFER_TTL if ttl is None else min(OFFER_TTL, 2 * ttl // 3)
@@ -98,6 +99,9 @@ class SharedEntry(Entry):
             self.try_again(replaces=True)
         elif is_vacant:
             self.make_due()
+        if not self._created and _has_running_master(self._port):
+            # A worker can't serve its own HTTP check while it starts, which says nothing about the other workers.
+            self.try_again(replaces=self.is_passing)
         try:
             yield from super()._update()
         finally:
@@ -122,7 +126,7 @@ class SharedEntry(Entry):
     def remove(self, seconds: float = REMOVE_SECONDS) -> Flow[None]:
         deadline = now() + seconds
         was_leaving, self._is_leaving = self._is_leaving, True
-        is_replaced = not was_leaving and self._ttl is not None and _is_being_replaced(self._port)
+        is_replaced = not was_leaving and self._ttl is not None and _has_running_master(self._port)
         if is_replaced or (self._is_shared and not was_leaving):
             step = min(OFFER_SECONDS, seconds / 4)
             with suppress(EtcdError):  # the key has a new owner, or the removal will report the error

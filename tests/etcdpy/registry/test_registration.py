@@ -325,3 +325,12 @@ def test_the_registry_accepts_v3_clients_and_ends_with_them(etcd, member):
         client.close()
         assert (value(etcd), [*web.changes()]) == (None, [])
     asyncio.run(with_asyncio())
+
+
+def test_a_starting_gunicorn_worker_leaves_a_passing_entry_alone(etcd, library, monkeypatch):
+    monkeypatch.setattr(shared_entry, "_has_running_master", lambda _: True)
+    etcd.set(KEY, "10.0.0.1:80")
+    with library.register("web", port := free_port(), id="1", ttl=600):
+        assert value(etcd) == "10.0.0.1:80"
+        with listening(port):
+            eventually(lambda: "passing" in value(etcd), "takeover")
