@@ -146,7 +146,7 @@ def test_an_application_discovers_all_services_and_registers_only_its_own(hosts)
                     await are_denied(old.set(key, ""), new.put(key, ""), old.delete(key, recursive=True))
             await are_denied(old.get("/services2"), old.get("/_agent/tokens"), new.put("services/web2/1", ""))
         key = credentials.signing_request(credentials.new_key())
-        older = messages.Check(str(await first.token()), "older", plain.address, key, protocol=2)
+        older = messages.Check((await first.token()).text, "older", plain.address, key, protocol=2)
         with pytest.raises(AgentError, match="Upgrade and start the agent on older"):
             await calls.ask(first.address, calls.context_of(plain.directory), older, 30)
 

@@ -125,8 +125,9 @@ class AppIssuer:
         grants = self._grants
         for other in grants:
             if other.name == grant.name and other.rights != grant.rights:
+                prefixes, access = other.rights.columns
                 raise AgentError(
-                    f"{grant.name} already has {', '.join(other.rights.columns)}. Give the same flags or"
+                    f"{grant.name} already has {prefixes}, {access}. Give the same flags or"
                     f" another name, or first run `etcdpyctl agent app remove {grant.name}` on a host with a member"
                 )
         if grant in grants:

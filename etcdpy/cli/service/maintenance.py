@@ -107,7 +107,7 @@ def _v2_places(etcd: Client, prefix: str, name: str, id: str | None) -> list[_Pl
         if id in (None, marked):
             targets[service, marked] = True
     if _is_key(name, id):
-        with contextlib.suppress(PermissionDenied), Discovery(etcd, name, prefix=prefix) as discovery:
+        with contextlib.suppress(NotADirectory, PermissionDenied), Discovery(etcd, name, prefix=prefix) as discovery:
             for instance in discovery.instances(all=True):
                 if id is None and names_whole_service(name, instance):
                     targets[instance.name, None] = True
