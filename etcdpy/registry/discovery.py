@@ -328,7 +328,8 @@ class AsyncDiscovery:
     def _copy(self) -> _AsyncCopy:
         """Each event loop has its own tasks, so it gets a copy of its own."""
         if self._latest is None or self._latest.loop is not asyncio.get_running_loop():
-            self._latest = _AsyncCopy(self._etcd, self._name, self._prefix, self._latest)
+            previous = self._latest if self._latest and not self._latest.is_closed else None
+            self._latest = _AsyncCopy(self._etcd, self._name, self._prefix, previous)
         return self._latest
 
     async def __aenter__(self) -> Self:

@@ -21,7 +21,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from etcdpy.client.errors import EtcdError, PermissionDenied
+from etcdpy.client.errors import ClientClosed, EtcdError, PermissionDenied
 from etcdpy.client.flow import Flow, Sleep, Stream, now
 from etcdpy.client.keys import put
 from etcdpy.client.session import Session
@@ -75,6 +75,8 @@ class SharedEntry(Entry):
                 self._observe((yield from self._watching.next()))
                 if (self._is_offered or self._is_vacant) and not self._is_leaving:
                     wake()
+        except ClientClosed:
+            raise
         except EtcdError as error:
             log.warning("can't watch %s, so taking over from another process will be slow: %s", self.key, error)
         finally:
@@ -84,9 +86,9 @@ class SharedEntry(Entry):
         if isinstance(change, Resync) or change.action in REMOVALS:
             self._is_vacant = self._is_shared
         elif change.action == "set":
-            self._is_shared = True
-        elif change.node.ttl and change.node.ttl <= self._offer_ttl:
-            self._is_offered = True
+            self._is_shared, self._is_offered = True, False
+        elif change.node.ttl == self._offer_ttl and change.index > self._created:
+            self._is_offered = change.previous is not None and change.previous.value == change.node.value
 
     def _update(self) -> Flow[None]:
         if self._is_leaving and not self._is_over:
