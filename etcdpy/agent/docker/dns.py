@@ -76,10 +76,14 @@ class DockerDns:
         """For `status`. A host needs no Docker."""
         if not self._has_docker:
             return ""
-        found = docker_advice.problem(self._advised, self._own, self._host(), self._seen, was_asked=self._was_asked)
-        if found and self._bridge_error:
-            return f"can't listen on {self._bridge_error}. Free that port. Otherwise, {found}"
-        return found
+        return docker_advice.problem(
+            self._advised,
+            self._own,
+            self._host(),
+            self._seen,
+            was_asked=self._was_asked,
+            bridge_error=self._bridge_error,
+        )
 
     def show(self, running: Mapping[str, Container]) -> None:
         """The registrar calls it after each change, and once a minute."""

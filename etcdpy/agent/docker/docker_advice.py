@@ -90,13 +90,25 @@ def _why_unusable(dns: Address) -> str:
     )
 
 
-def problem(dns: Address, agent: Collection[str], host: Resolver, seen: Resolver | None, *, was_asked: bool) -> str:
-    """A note for `status`, or "". `agent` has all its addresses, and `seen` is what a running container has got."""
+def problem(
+    dns: Address,
+    agent: Collection[str],
+    host: Resolver,
+    seen: Resolver | None,
+    *,
+    was_asked: bool,
+    bridge_error: str = "",
+) -> str:
+    """A note for `status`, or "". `agent` has all its addresses, and `seen` is what a running container has got.
+    `bridge_error` says why the agent can't listen on Docker's bridge, where the usual settings point."""
     if not is_usable(dns):
         return "" if was_asked else _why_unusable(dns)
     cure = f"put {json.dumps(settings_for(dns, host))} into {DAEMON_JSON}"
     cure += ", and restart Docker" if host.servers else f", {_ADD_FALLBACK}, and restart Docker"
-    if seen and (fault := _fault_in(seen, agent, host)):
+    fault = _fault_in(seen, agent, host) if seen else ""
+    if bridge_error and (fault or not was_asked):
+        return f"can't listen on {bridge_error}. Free that port. Otherwise, {cure}"
+    if fault:
         return f"{fault}: {cure}"
     if was_asked or seen is None:  # without a container, nothing suggests a fault
         return ""

@@ -55,3 +55,11 @@ def test_an_idle_host_is_not_told_to_edit_dockers_settings():
     assert problem(BRIDGE, OWN, HOST, None, was_asked=False) == ""
     quiet = Resolver(("127.0.0.11",), ("services.internal", "corp.test"))
     assert "daemon.json" not in problem(BRIDGE, OWN, HOST, quiet, was_asked=False)
+
+
+def test_a_taken_bridge_port_is_reported_until_containers_ask_at_the_hosts_address():
+    def note(was_asked):
+        return problem(Address("10.0.0.1", 53), OWN, HOST, None, was_asked=was_asked, bridge_error="172.17.0.1:53")
+
+    assert re.search(r'172.17.0.1:53.*"dns": \["10.0.0.1"', note(False))
+    assert note(True) == ""
