@@ -175,6 +175,7 @@ class _Registered(Generic[AnyClient]):
     def _remove_on_sigterm(self, keys: RegisteredKeys, seconds: float) -> None:
         """Uses connections of its own: the interrupted code may hold locks of the others, and an event loop that waits
         for this function can't send anything."""
+        self._entry.got_sigterm = True
         keys.remove(seconds, self._run_apart)
         self._checking.stop()
 

@@ -11,7 +11,8 @@ are still serving. So every process watches the key, and an owner that has seen 
 If the key is deleted or expires anyway, a standby recreates it immediately.
 
 There may be no standby, because gunicorn's workers tend to reach `--max-requests` together. Its master keeps accepting
-connections meanwhile, so a worker that is being replaced leaves its offer open instead of deleting the key."""
+connections meanwhile, so a worker that is being replaced leaves its offer open instead of deleting the key.
+After SIGTERM, it first waits to see whether the master stops, too: systemd signals all processes at once."""
 
 from __future__ import annotations
 
@@ -55,6 +56,7 @@ class SharedEntry(Entry):
         super().__init__(session, key, ttl=ttl)
         self.is_restricted = False
         self.is_passing = False
+        self.got_sigterm = False
         self._watching: Watching | None = None
         self._port = port
         self._offer_ttl = OFFER_TTL if ttl is None else min(OFFER_TTL, 2 * ttl // 3)
@@ -132,9 +134,9 @@ class SharedEntry(Entry):
         if is_replaced or (self._is_shared and not was_leaving):
             step = min(OFFER_SECONDS, seconds / 4)
             with suppress(EtcdError):  # the key has a new owner, or the removal will report the error
-                if (yield from self._offer(step)) and not is_replaced:
+                if (yield from self._offer(step)) and (self.got_sigterm or not is_replaced):
                     yield from self._await_takeover(step)
-        if is_replaced:
+        if is_replaced and _has_running_master(self._port):
             self._modified, self._may_exist = 0, False
         yield from super().remove(deadline - now())
 

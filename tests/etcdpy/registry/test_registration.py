@@ -335,3 +335,18 @@ def test_a_starting_gunicorn_worker_leaves_a_passing_entry_alone(etcd, library, 
         assert value(etcd) == "10.0.0.1:80"
         with listening(port):
             eventually(lambda: "passing" in value(etcd), "takeover")
+
+
+def test_a_worker_removes_its_entry_if_its_master_stops_a_moment_later(etcd, monkeypatch):
+    """systemd sends SIGTERM to all processes at once."""
+
+    def master_stops(*_):
+        monkeypatch.setattr(shared_entry, "_has_running_master", lambda _: False)
+        yield from ()
+
+    monkeypatch.setattr(shared_entry, "_has_running_master", lambda _: True)
+    monkeypatch.setattr(shared_entry.SharedEntry, "_await_takeover", master_stops)
+    monkeypatch.setattr(shared_entry, "OFFER_SECONDS", 30)
+    with Registration(etcd, "web", address=ADDRESS, port=free_port(), id="1", ttl=600) as registration:
+        registration._remove_on_sigterm(registration._begin_keys(), 90)
+        assert value(etcd) is None
