@@ -4,8 +4,8 @@ Write access to `/services/web/` would be enough to capture other services. An e
 `host:db:80` implies the name `db`, a tag or subdirectory `api` creates `api.web`, and a tag can be a routing rule for
 Traefik. The store's permissions cover keys, not values, so the key has to tell readers how far to trust the value.
 
-An application may therefore write only keys of the form `/services/web/@ID`, and readers take such an entry as an
-instance of `web` and nothing else. The marker is not part of the instance's id."""
+An application may therefore write only keys of the form `/services/web/@app-ID`, and readers take such an entry as
+an instance of `web` and nothing else. The marker is not part of the instance's id."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from typing import Final
 
 from etcdpy.registry.instance import Instance
 
-MARKER: Final = "@"
+MARKER: Final = "@app-"
 
 _ROUTING_TAGS: Final = ("traefik", "urlprefix-")
 """The default tag prefixes of Traefik and Fabio."""

@@ -141,7 +141,7 @@ def test_an_application_discovers_all_services_and_registers_only_its_own(hosts)
             assert await old.ls("/services/web") == []
             refused = (viewer, "web"), (old, "db"), (old, "web-80")
             await are_denied(*(AsyncRegistration(*one, **place).__aenter__() for one in refused))
-            for path in ("web/", "web/1", "web/api/@1", "web2/@1", "_maintenance/db", "_registrars/a"):
+            for path in ("web/", "web/1", "web/api/@app-1", "web2/@app-1", "_maintenance/db", "_registrars/a"):
                 for key in (f"/services/{path}", f"/skydns/internal/services/{path}"):
                     await are_denied(old.set(key, ""), new.put(key, ""), old.delete(key, recursive=True))
             await are_denied(old.get("/services2"), old.get("/_agent/tokens"), new.put("services/web2/1", ""))
