@@ -30,14 +30,17 @@ class V3Overrides(Overrides, total=False):
 def arguments_from_env(overrides: Mapping[str, object]) -> dict[str, Any]:
     """Return the arguments for a client's constructor. Raises ValueError if there are no endpoints."""
     username, colon, password = (_variable("USERNAME", "USER") or "").partition(":")
-    arguments = {
+    arguments: dict[str, Any] = {
         "ca": _variable("CA_FILE", "CACERT"),
         "cert": _variable("CERT_FILE", "CERT"),
         "key": _variable("KEY_FILE", "KEY"),
         "username": username or None,
         "password": password if colon else _variable("PASSWORD"),
-        **overrides,
     }
+    for identity, secret in (("username", "password"), ("cert", "key")):
+        if arguments[identity] and str(overrides.get(identity, arguments[identity])) != arguments[identity]:
+            arguments[secret] = None  # it belongs to the identity that the caller has replaced
+    arguments.update(overrides)
     if "endpoints" not in arguments:
         has_tls = any(arguments[name] for name in ("ca", "cert", "key"))
         arguments["endpoints"] = with_schemes(_variable("ENDPOINTS", "ENDPOINT", "PEERS") or "", has_tls=has_tls)

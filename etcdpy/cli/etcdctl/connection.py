@@ -13,7 +13,7 @@ from urllib.parse import urlencode
 
 from etcdpy.base.names.resolver import DnsError, wait_for_any
 from etcdpy.client.blocking.connections import Connections
-from etcdpy.client.endpoints import UNIX_URL, Endpoints, split_urls
+from etcdpy.client.endpoints import Endpoints, with_schemes
 from etcdpy.client.errors import EtcdError, from_body
 from etcdpy.client.flow import Flow
 from etcdpy.client.http import FORM, Answer, Request
@@ -51,10 +51,7 @@ class Target(NamedTuple):
     def at(self, endpoints: str) -> Target:
         """The same settings for a list of endpoints as people type it. One without a scheme has TLS if there are
         certificates."""
-        scheme = "https" if self.ca or self.cert or self.key else "http"
-        urls = (
-            url if "://" in url or UNIX_URL.fullmatch(url) else f"{scheme}://{url}" for url in split_urls(endpoints)
-        )
+        urls = with_schemes(endpoints, has_tls=bool(self.ca or self.cert or self.key))
         return self._replace(endpoints=tuple(urls))
 
 

@@ -35,3 +35,10 @@ def test_both_spellings_work_and_certificates_imply_tls(export, names):
     export(ENDPOINTS="127.0.0.1:1", PASSWORD="e", **dict(zip(names.split(), "abcd", strict=True)))
     expected = {"ca": "a", "cert": "b", "key": "c", "username": "d", "password": "e"}
     assert arguments_from_env({}) == {"endpoints": ["https://127.0.0.1:1"], **expected}
+
+
+def test_another_identity_does_not_inherit_the_secrets_of_the_variables(export):
+    export(ENDPOINTS="127.0.0.1:1", USER="ann:secret", CERT="ann.pem", KEY="ann-key.pem")
+    assert arguments_from_env({"username": "ann"})["password"] == "secret"
+    assert arguments_from_env({"username": "bob"})["password"] is None
+    assert arguments_from_env({"cert": None})["key"] is None
