@@ -18,9 +18,9 @@ COLUMNS: Final = ("Service", "Address", "Health", "Age", "Host", "Tags", "Id")
 UNITS: Final = ((86_400, "d"), (3600, "h"), (60, "m"))
 
 
-def print_instances(found: Iterable[Instance], *, as_json: bool) -> None:
+def print_instances(found: Iterable[Instance], *, as_json: bool, reason_columns: bool = False) -> None:
     """Without a terminal, it prints the same columns, separated by tabs, with the time of the registration instead of
-    the age."""
+    the age. Scripts may rely on the ID being last, so the reason follows only with `reason_columns`."""
     instances = sorted(found, key=lambda one: (one.name, one.id))
     if as_json:
         click.echo("[" + ",\n ".join(json.dumps(fields_of(one)) for one in instances) + "]")
@@ -29,7 +29,7 @@ def print_instances(found: Iterable[Instance], *, as_json: bool) -> None:
     elif sys.stdout.isatty():
         _print_table(instances)
     else:
-        click.echo("".join(_line(one) + "\n" for one in instances), nl=False)
+        click.echo("".join(_line(one, reason_columns=reason_columns) + "\n" for one in instances), nl=False)
 
 
 def print_change(change: Change, *, as_json: bool) -> None:
@@ -45,9 +45,9 @@ def address_of(instance: Instance) -> str:
     return place if instance.protocol == "tcp" else f"{place}/{instance.protocol}"
 
 
-def _line(instance: Instance) -> str:
+def _line(instance: Instance, *, reason_columns: bool = False) -> str:
     cells = _cells(instance, format_time(instance.registered))
-    if instance.health_reason:
+    if reason_columns and instance.health_reason:
         cells += [format_time(instance.health_changed), printable(instance.health_reason)]
     return "\t".join(cells)
 

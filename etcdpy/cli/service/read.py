@@ -38,7 +38,7 @@ def show(target: Target, name: str, prefix: str | None, as_json: bool) -> None:
         instances = service.instances(all=True)
     if not instances:
         raise click.ClickException(f"there is no service {name!r}")
-    print_instances(instances, as_json=as_json)
+    print_instances(instances, as_json=as_json, reason_columns=True)
 
 
 @click.command()

@@ -28,7 +28,8 @@ def critical(**fields):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs the address 127.0.0.2")
-def test_a_program_that_listens_only_on_loopback_is_told_so(library, caplog):
+def test_a_program_that_listens_only_on_loopback_is_told_so(library, caplog, monkeypatch):
+    monkeypatch.setattr("etcdpy.registry.checks.PROBE_SECONDS", 20)
     with listening() as port, library.register("web", port, address="127.0.0.2"), library.discover("web") as web:
         [found] = web.instances(all=True)
         assert found.health_reason.startswith(f"127.0.0.2:{port}: Connection refused. The program listens only on loop")
@@ -76,8 +77,6 @@ def test_the_catalog_and_the_commands_show_the_reason(capsys, monkeypatch):
     instance = critical(health_reason="refused", health_changed=60)
     output = documents.check(documents.Listing(instance, 1, 1))["Output"]
     assert output == "refused (critical since 1970-01-01T00:01:00Z)"
-    print_instances([instance], as_json=False)
-    assert capsys.readouterr().out.endswith("\t1\t1970-01-01T00:01:00Z\trefused\n")
     print_instances([instance], as_json=True)
     assert json.loads(capsys.readouterr().out)[0]["health_reason"] == "refused"
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)

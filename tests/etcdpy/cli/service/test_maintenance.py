@@ -97,3 +97,10 @@ def test_a_service_with_two_ports_is_found_by_each_of_its_names(etcd, rule):
         etcd.delete(f"/services/shop-api-{port}", recursive=True)
     assert run("enable", "shop-api").exit_code == 0
     assert etcd.ls("/services/_maintenance") == []
+
+
+def test_only_show_adds_the_reason_to_the_columns_that_scripts_read(etcd):
+    entry = {"address": "10.0.0.1", "port": 80, "health": "critical", "health_reason": "refused", "health_changed": 60}
+    etcd.set("/services/web/1", json.dumps(entry))
+    assert run("list").stdout == "web\t10.0.0.1:80\tcritical\t\t\t\t1\n"
+    assert run("show", "web").stdout.endswith("\t1\t1970-01-01T00:01:00Z\trefused\n")
