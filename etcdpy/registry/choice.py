@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 import socket
 from collections.abc import Iterable
 from functools import cached_property
@@ -11,7 +12,8 @@ from typing import Final, Literal, TypeAlias, get_args
 
 from etcdpy.client.session import Session
 from etcdpy.registry.addresses import own_address
-from etcdpy.registry.instance import Instance
+from etcdpy.registry.formats import container_in
+from etcdpy.registry.instance import Instance, Reason
 
 Order: TypeAlias = Literal["round-robin", "random", "nearest"]
 """The load balancing strategy of `Discovery.choose`."""
@@ -21,6 +23,8 @@ Excluded: TypeAlias = Instance | str | Iterable[Instance | str] | None
 
 NETWORK_BITS: Final = {4: 24, 6: 64}
 """Addresses with these common bits count as one network."""
+
+_PORT_SUFFIX: Final = re.compile(r"-([0-9]{1,5})$")
 
 
 class Choice:
@@ -62,6 +66,32 @@ class Choice:
     @cached_property
     def _address(self) -> str:
         return own_address(self._session)
+
+
+def main_ports(instances: list[Instance], name: str) -> list[Instance]:
+    """Keep the instances that are registered as `name`, and the lowest port of each other container, preferring TCP.
+
+    `shop-api` also finds `shop-api-8000` and `shop-api-9090`, but API calls must not rotate onto the metrics port.
+    Include critical instances, so that a failed port isn't replaced by the next one."""
+    exact = []
+    containers: dict[tuple[str, str], list[Instance]] = {}
+    for instance in instances:
+        if instance.name.lower() == name.lower():
+            exact.append(instance)
+        else:
+            containers.setdefault((instance.host, _container_of(instance)), []).append(instance)
+    return exact + [min(ports, key=_port_order) for ports in containers.values()]
+
+
+def _container_of(instance: Instance) -> str:
+    alias = next((bid.name for bid in instance.bids if bid.reason is Reason.ALIAS), "")
+    return alias or container_in(instance.id) or instance.id
+
+
+def _port_order(instance: Instance) -> tuple[bool, int]:
+    """Prefer the container's own port, which ends the name. The published port may differ between replicas."""
+    suffix = _PORT_SUFFIX.search(instance.name)
+    return instance.protocol != "tcp", int(suffix[1]) if suffix else instance.port
 
 
 def _without(instances: list[Instance], exclude: Excluded) -> list[Instance]:

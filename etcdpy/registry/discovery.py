@@ -19,7 +19,7 @@ from etcdpy.client.flow import now
 from etcdpy.client.session import Session
 from etcdpy.client.values import Event, Resync
 from etcdpy.registry.catalogue import Catalogue, Change, read_if_mentioned
-from etcdpy.registry.choice import Choice, Excluded, Order
+from etcdpy.registry.choice import Choice, Excluded, Order, main_ports
 from etcdpy.registry.copy import Copy
 from etcdpy.registry.following import Following
 from etcdpy.registry.formats import DEFAULT_PREFIXES
@@ -75,6 +75,8 @@ class Discovery:
 
     def choose(self, order: Order = "round-robin", *, exclude: Excluded = None) -> Instance | None:
         """Pick one passing instance for load balancing. Returns None if there is none.
+
+        If a container has several ports, its lowest TCP port is used. A name such as `shop-api-9090` selects another.
 
         Args:
             order: `round-robin`, `random` or `nearest`. `nearest` prefers instances on this host, then those in the
@@ -204,7 +206,10 @@ class _Copy(Copy):
         return found if all else [instance for instance in found if instance.health == PASSING]
 
     def choose(self, order: Order, exclude: Excluded) -> Instance | None:
-        return self._choice.choose(self.instances(all=False), order, exclude)
+        instances = self.instances(all=True)
+        if self._name:
+            instances = main_ports(instances, self._name)
+        return self._choice.choose([one for one in instances if one.health == PASSING], order, exclude)
 
 
 class _SharedCopy(_Copy):
@@ -291,6 +296,8 @@ class AsyncDiscovery:
 
     async def choose(self, order: Order = "round-robin", *, exclude: Excluded = None) -> Instance | None:
         """Pick one passing instance for load balancing. Returns None if there is none.
+
+        If a container has several ports, its lowest TCP port is used. A name such as `shop-api-9090` selects another.
 
         Args:
             order: `round-robin`, `random` or `nearest`. `nearest` prefers instances on this host, then those in the

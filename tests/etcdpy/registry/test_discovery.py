@@ -21,6 +21,7 @@ from etcdpy.registry.following import Following
 from etcdpy.testing import Cluster
 from tests.etcdpy.client.relay import Relay
 from tests.etcdpy.registry.library import Library, libraries, listening
+from tests.etcdpy.registry.test_naming import IMAGES, OLD, compose, on
 from tests.support.cluster import eventually
 from tests.support.ports import free_port
 from tests.support.waiting import until
@@ -396,3 +397,17 @@ def test_an_inherited_copy_is_replaced_by_the_current_registry(etcd, member):
     etcd.delete("/services/web/a")
     put(etcd, B)
     asyncio.run(later())
+
+
+@pytest.mark.parametrize("rule", [{}, IMAGES, OLD, {"SERVICE_NAME": "shop-api"}])
+def test_a_second_port_receives_no_calls_for_the_first(etcd, rule):
+    def chosen(name):
+        with Discovery(etcd, name) as service:
+            return {(one.host, one.port) for one in (service.choose() for _ in range(6))}
+
+    for host in (1, 2, 3):
+        entries = on(host, f"shop-api-{host}", "shop-api", ports=(10000, 8000), **rule, **compose("shop", "api"))
+        for key, value in entries.items():
+            etcd.set(f"/services/{key}", value.replace("passing", "critical") if key.endswith("-3:8000") else value)
+    assert chosen("shop-api") == {("h1", 8000), ("h2", 8000)}
+    assert chosen("shop-api-10000") == {("h1", 10000), ("h2", 10000), ("h3", 10000)}
