@@ -128,23 +128,22 @@ class Following:
         self._freshness = Freshness(self._session, scope.rstrip("/"), grace.note_outage if grace else lambda _: None)
 
     def _read_permitted(self) -> Flow[Resync]:
-        """The first copy settles the scope. In v2, the permission `/a/*` covers the path `/a/`, but not `/a`."""
-        if not self.current_at:
-            parent = self.directory.rstrip("/")
-            scopes = [self.directory, f"{parent}/"]
-            if self._fallback:
-                scopes.append(f"{parent}/{self._fallback}/")
-            for scope in scopes[:-1]:
-                self._set_scope(scope)
-                with contextlib.suppress(PermissionDenied):
-                    return (yield from self._read())
-            self._set_scope(scopes[-1])
-        return (yield from self._read())
+        """Read as much as the user may read at present. In v2, the permission `/a/*` covers `/a/`, but not `/a`."""
+        parent = self.directory.rstrip("/")
+        scopes = [self.directory, f"{parent}/"]
+        if self._fallback:
+            scopes.append(f"{parent}/{self._fallback}/")
+        for scope in scopes[:-1]:
+            with contextlib.suppress(PermissionDenied):
+                return (yield from self._read(scope))
+        return (yield from self._read(scopes[-1]))
 
-    def _read(self) -> Flow[Resync]:
+    def _read(self, scope: str) -> Flow[Resync]:
         self._read_at = asked = now()
-        watching = Watching(self._session, self._scope, recursive=True, after=0)
-        present = yield from watching.restart(read_files(self._session, self._scope))
+        watching = Watching(self._session, scope, recursive=True, after=0)
+        present = yield from watching.restart(read_files(self._session, scope))
+        if scope != self._scope:
+            self._set_scope(scope)
         self._watching = watching
         present = yield from self._completed(present)
         self._freshness.expects(asked, present.index)

@@ -17,6 +17,8 @@ import pytest
 from etcdpy.client import Client, ClientClosed, PermissionDenied, Unavailable
 from etcdpy.client.flow import now
 from etcdpy.registry import AsyncDiscovery, Discovery, Instance, discovery, freshness
+from etcdpy.registry.catalogue import read_instance
+from etcdpy.registry.copy import Directory
 from etcdpy.registry.following import Following
 from etcdpy.testing import Cluster
 from tests.etcdpy.client.relay import Relay
@@ -134,7 +136,7 @@ def test_without_an_answer_the_first_call_fails_with_the_reason(library: Library
 
 @pytest.mark.usefixtures("frequent_questions")
 @pytest.mark.parametrize(("kind", "pattern"), [("blocking", "/services/web*"), ("asyncio", "/services/*")])
-def test_an_application_may_have_no_permission_for_other_directories(kind: str, pattern: str) -> None:
+def test_an_application_may_have_no_permission_for_other_directories(kind: str, pattern: str, request) -> None:
     with Cluster(flags=["--bcrypt-cost=4"]) as cluster, cluster.client() as etcd:
         put(etcd, A)
         etcd.users.add("root", "secret")
@@ -142,9 +144,16 @@ def test_an_application_may_have_no_permission_for_other_directories(kind: str, 
         etcd.roles.grant("reader", pattern, read=True)
         etcd.users.add("ann", "secret", roles=["reader"])
         etcd.users.add("bob", "secret")
+        ann = Client(cluster.endpoints, username="ann", password="secret")
+        request.addfinalizer(ann.close)
+        started_earlier = Following(ann.session, "/services", Directory("/services", read_instance), fallback="web")
+        started_earlier.apply(ann.run(started_earlier.next()))
+        started_earlier.close()
         etcd.auth.enable()
         with Client(cluster.endpoints, username="root", password="secret") as root:
             root.roles.revoke("guest", "/*", read=True, write=True)
+        assert ann.run(started_earlier.next()), "it reconnects with the remaining permissions"
+        started_earlier.close()
         with libraries(kind, cluster.endpoints, username="ann", password="secret") as library:
             web = library.discover("web")
             assert web.instances() == [A]
