@@ -186,7 +186,7 @@ class Network:
         if ok and to is not None and to.state == RUNNING:
             to.receive(message)
         if sender.life == life and sender.state == RUNNING:
-            sender.node.report_snapshot(message.to, ok and not lied)
+            sender.replica.report_snapshot(message.to, ok and not lied)
             sender.wake()
 
     def _transfer(self, sender: SimMember, to: SimMember, message: Message) -> bool:

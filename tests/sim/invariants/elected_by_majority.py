@@ -74,12 +74,13 @@ class ElectedByMajority:
             self._fail(member, f"asks for votes with {message.log_term}/{message.index}, its disk has {held}")
 
     def _check_vote(self, member: Any, message: Message) -> None:
-        """Compares only entries of earlier terms. The others came from the new leader after the vote."""
+        """Compares only entries of earlier terms. The others came from the new leader after the vote. So may a
+        snapshot that shared the vote's save, and then no entry is left to compare."""
         claim = self._claims.get((message.to, message.term))
+        held = member.durable.last_before(message.term)
         if claim is None:
             self._fail(member, f"votes in term {message.term} for a member that has not asked")
-        elif member.durable.last_before(message.term) > claim:
-            held = member.durable.last_before(message.term)
+        elif held[0] < message.term and held > claim:
             self._fail(member, f"votes in term {message.term} for a log that ends at {claim}, and its own at {held}")
         self._voters.setdefault((message.to, message.term), set()).add(member.id)
 

@@ -11,7 +11,7 @@ from raft.messages import NONE, Message, MessageType, Role
 FOLLOWER, LEADER = Role.FOLLOWER, Role.LEADER
 VOTE, PRE_VOTE, PRE_VOTE_RESP = MessageType.VOTE, MessageType.PRE_VOTE, MessageType.PRE_VOTE_RESP
 OF_NO_TERM = frozenset({MessageType.PROP, MessageType.READ_INDEX, MessageType.TRANSFER_LEADER})
-FROM_LEADER = frozenset({MessageType.APP, MessageType.HEARTBEAT, MessageType.SNAP})
+FROM_LEADER = frozenset({MessageType.APP, MessageType.HEARTBEAT, MessageType.SNAP, MessageType.TIMEOUT_NOW})
 TRANSFER = b"CampaignTransfer"
 
 
