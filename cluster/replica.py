@@ -312,6 +312,10 @@ class Replica:
 
         self.node.between_saves(in_node, index)
         while not results:  # the simulator has no futures
+            if (full := self.storage.blocked_by) is not None:
+                # The save in flight may need the space of old files, which are deleted only after this step.
+                self.node.saves.marks.remove((index, in_node))
+                raise full
             await self._runtime.sleep(POLL_SECONDS)
         if isinstance(results[0], DiskFull):
             raise results[0]

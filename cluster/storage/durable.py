@@ -20,6 +20,7 @@ from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from cluster.errors import without_frames
 from cluster.process.logs import get_logger
 from cluster.storage.clock_file import ClockFile
 from cluster.storage.directory_file import (
@@ -120,6 +121,7 @@ class DurableStorage:
         self._config = config
         self._inspection = inspection
         self._making_room = self._looking = False
+        self.blocked_by: DiskFull | None = None  # a large save can lack space although the log has its usual room
         self._wanted_reserve = 0
         self._can_reserve = True
         self._has_reserve = False  # also while it is deleted, so that no write is refused in that moment
@@ -165,7 +167,11 @@ class DurableStorage:
     def has_room(self) -> bool:
         """False if the log's last write has failed for lack of space, and no reserve is left. Present proposals can
         still be saved, because the log has prepared space. `prepare_room` tries again."""
-        return not self._wal.full or self._has_reserve
+        return not self._is_full or self._has_reserve
+
+    @property
+    def _is_full(self) -> bool:
+        return self._wal.full or self.blocked_by is not None
 
     def save(
         self, hard_state: HardState | None, entries: Sequence[Entry], snapshot: Snapshot | None, *, must_sync: bool
@@ -220,8 +226,10 @@ class DurableStorage:
                 break
             except DiskFull as full:
                 log.error("disk full, waiting for space: %s", full)
+                self.blocked_by = without_frames(full)
             await self._pause()
             writing = self._syncer.run(partial(self._write, batch, installed))
+        self.blocked_by = None
         if write is not None and write.must_sync:
             self.latency.add(write.seconds, len(write.data))
         self._hard_state = hard_state or self._hard_state
@@ -241,7 +249,7 @@ class DurableStorage:
 
     def prepare_room(self) -> None:
         """Prepares space for the log, if necessary. Call this regularly, because `has_room` depends on it."""
-        if not self._making_room and (self._wal.needs_room or self._wal.full or self._is_reserve_due):
+        if not self._making_room and (self._wal.needs_room or self._is_full or self._is_reserve_due):
             self._making_room = True
             self._syncer.defer(self._make_room)
 
@@ -257,7 +265,7 @@ class DurableStorage:
         try:
             self._inspection.ensure_log_directory()
             wal.make_room(self._room_steps)
-            if wal.full and self.free_space.reserved_bytes:
+            if self._is_full and self.free_space.reserved_bytes:
                 self._release_reserve(after_failure=True)
                 wal.make_room()
             elif self._is_reserve_due and not wal.needs_room:

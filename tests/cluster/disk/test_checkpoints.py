@@ -364,6 +364,34 @@ def test_a_write_that_fails_for_space_corrects_the_estimate(caplog):
     in_simulated_time(scenario())
 
 
+def test_a_backlog_above_a_hidden_limit_makes_the_member_delete_old_files_although_a_snapshot_is_due():
+    async def append(alone, *commands):
+        last = alone.replica.node.last_index
+        entries = tuple(
+            Entry(term=2, index=index, data=with_prefix(2, pack_commands(index, [pack_value(command)])))
+            for index, command in enumerate(commands, last + 1)
+        )
+        await alone.hear(MessageType.APP, log_term=min(last, 2), index=last, entries=entries, commit=entries[-1].index)
+
+    async def scenario():
+        alone = Alone(names="abc")
+        alone.machine = Filling
+        async with alone.running(snapshot_count=1) as replica:
+            await append(alone, 4 * MIB)
+            await asyncio.sleep(1)
+            await append(alone, bytes(MIB))
+            await asyncio.sleep(1)
+            alone.disk.capacity = alone.disk.used + MIB
+            overstate_free_space(alone.disk, by=1000 * MIB)
+            await append(alone, *[bytes(MIB)] * (replica.storage.free_space.reserved_bytes // MIB + 6))
+            try:
+                await until(lambda: replica.storage.last_index == replica.node.last_index, seconds=30)
+            finally:
+                alone.disk.capacity = 1 << 40
+
+    in_simulated_time(scenario())
+
+
 def test_the_reserve_comes_with_the_data_and_goes_when_space_is_short_and_at_a_stop():
     async def scenario():
         alone, reserve = Alone(names="a"), f"{WAL_DIR}/{RESERVE}"
