@@ -154,7 +154,8 @@ class Directory:
 
     def refuse_foreign_files(self) -> None:
         """Before the first `save`, because `leave` would delete them. `save` closes only an empty directory."""
-        for path in (self.pki, self.data, self.removed_data, self.roster, *self.apps.glob("*/client-key.pem")):
+        app_keys = self.apps.glob("*/client-key.pem")
+        for path in (self.pki, self.data, self.removed_data, self.roster, self.registry, *app_keys):
             if os.path.lexists(path):
                 raise AgentError(f"{path} exists, but no {self.state.name}. Choose another --dir, or empty this one")
         if self.path.stat().st_mode & stat.S_IWOTH and not self._is_empty():
@@ -212,15 +213,15 @@ class Directory:
             self.state.rename(self._former_state)
         _sync_folder(self.path)
         self._drop_apps()
-        of_dns = (self.asked, self.compose_names, self.registry)
-        for path in (self.pki, self.data, self.removed_data, self.roster, *of_dns, self._former_state):
+        files = (self.roster, self.asked, self.compose_names, self.registry)
+        for path in (self.pki, self.data, self.removed_data, *files, *map(_staged, files), self._former_state):
             _delete(path)
 
 
 def replace_file(path: Path, content: bytes, mode: int = FILE_MODE) -> None:
     """By default, only the owner can read it. It survives a power cut when this returns."""
     path.parent.mkdir(DIRECTORY_MODE, exist_ok=True)
-    staged = path.with_name(f".{path.name}.new")
+    staged = _staged(path)
     staged.unlink(missing_ok=True)  # it may be a link, or have another owner
     try:
         with open(os.open(staged, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE), "wb") as file:
@@ -234,6 +235,10 @@ def replace_file(path: Path, content: bytes, mode: int = FILE_MODE) -> None:
         raise OSError(error.errno, error.strerror, str(path)) from None
     staged.replace(path)
     _sync_folder(path.parent)
+
+
+def _staged(path: Path) -> Path:
+    return path.with_name(f".{path.name}.new")
 
 
 def _sync_folder(path: Path) -> None:

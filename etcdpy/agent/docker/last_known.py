@@ -67,10 +67,13 @@ def _encode(snapshot: Snapshot) -> bytes:
 
 def _decode(content: bytes) -> Snapshot:
     snapshot = json.loads(content)
-    if not isinstance(snapshot, dict) or not all(map(_is_directory, snapshot.values())):
+    if not isinstance(snapshot, dict) or not all(_is_directory(path, files) for path, files in snapshot.items()):
         raise ValueError("the file has an unknown format")
     return snapshot
 
 
-def _is_directory(files: object) -> bool:
-    return isinstance(files, dict) and all(isinstance(value, str) for value in files.values())
+def _is_directory(path: str, files: object) -> bool:
+    """A key outside its directory would be served forever, because no read of the store replaces it."""
+    return isinstance(files, dict) and all(
+        key.startswith(f"{path}/") and isinstance(value, str) for key, value in files.items()
+    )

@@ -7,12 +7,16 @@ import pytest
 from etcdpy.agent.directory import Directory
 from etcdpy.agent.docker.cache_file import CacheFile
 from etcdpy.agent.docker.last_known import LastKnown
+from etcdpy.agent.errors import AgentError
 from etcdpy.agent.tasks import Tasks
 from etcdpy.registry.consul.state import State
 from etcdpy.registry.loading import Loader
 
 
-@pytest.mark.parametrize("content", [b'{"/services": {', b"[]", b'{"/services": 1}', b'{"/a": {"/a/b": 1}}', b"\xff"])
+@pytest.mark.parametrize(
+    "content",
+    [b'{"/services": {', b"[]", b'{"/services": 1}', b'{"/a": {"/a/b": 1}}', b'{"/a": {"/ab/c": ""}}', b"\xff"],
+)
 def test_a_damaged_file_is_reported_and_not_served(tmp_path, monkeypatch, caplog, content):
     monkeypatch.setattr("etcdpy.agent.docker.last_known.FIRST_READ_SECONDS", 0.001)
     (directory := Directory(tmp_path)).registry.write_bytes(content)
@@ -35,3 +39,18 @@ def test_the_last_change_is_saved_at_shutdown_unless_the_host_has_left(tmp_path,
     file = CacheFile(directory, directory.registry, "it", str.encode)
     asyncio.run(scenario())
     assert file.read() == (b"" if has_left else b"last")
+
+
+def test_a_new_host_refuses_a_file_that_is_the_users_or_another_clusters(tmp_path):
+    (directory := Directory(tmp_path)).registry.write_text("{}")
+    with pytest.raises(AgentError, match=r"registry\.json exists"):
+        directory.refuse_foreign_files()
+
+
+def test_leaving_deletes_the_entries_of_an_interrupted_write(tmp_path, monkeypatch):
+    (directory := Directory(tmp_path)).state.touch()
+    with monkeypatch.context() as killed:
+        killed.setattr("pathlib.Path.replace", lambda *_: None)
+        directory.save_cache(directory.registry, b"{}")
+    directory.clear()
+    assert [*tmp_path.iterdir()] == []
