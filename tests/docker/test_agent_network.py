@@ -251,7 +251,7 @@ def test_an_agent_of_the_last_release_and_current_ones_resolve_each_others_conta
     c.agent.program = ["env", f"PYTHONPATH={previous}", sys.executable, "-P", "-m", "etcdpy.cli"]
     c.agent._flags.remove("--network=mesh")
     c.agent.start()
-    assert release in b.agent.ask("status")
+    eventually(lambda: release in b.agent.ask("status"), "the old agent's report", SECONDS)
     labels = [f"--label=com.docker.compose.{one}" for one in ("project=shop", "service=legacy")]
     c.run("old", "sh", "-c", DB, options=["--network=mesh", "--publish=5432:5432", *labels])
     b.up("db")

@@ -1,9 +1,11 @@
 """The agent's DNS server without a quorum, and on a frozen disk."""
 
 import signal
+from contextlib import suppress
 
 import pytest
 
+from etcdpy.client import KeyNotFound
 from etcdpy.registry.maintenance import set_reason
 from tests.faults.test_agent import METRICS_PORT, SECONDS, Agent, addresses_of, agents, catalog_at, page, pytestmark  # noqa: F401
 from tests.support import loop_disk
@@ -18,6 +20,12 @@ def resolves(agent, name, *addresses):
 def saves(agent, address):
     saved = agent.directory.registry
     eventually(lambda: saved.exists() and address in saved.read_text(), "the saved entry", SECONDS)
+
+
+def report_of(name, etcd):
+    with suppress(KeyNotFound):  # on an overloaded machine, it can expire before the next one arrives
+        return etcd.get(f"/_agent/reports/{name}").value
+    return ""
 
 
 def status_at(agent):
@@ -62,7 +70,7 @@ def test_dns_follows_the_registry_while_the_agents_disk_is_frozen(agents, tmp_pa
             plain.start("--join", first.address, token=first.ask("token"))
             with disk.frozen():
                 agents("second").start("--join", first.address, token=first.ask("token --member"))  # a change to save
-                eventually(lambda: "is blocked" in etcd.get("/_agent/reports/plain").value, "the report", SECONDS)
+                eventually(lambda: "is blocked" in report_of("plain", etcd), "the report", SECONDS)
                 for address in ("10.1.1.1", "10.1.1.2"):
                     etcd.set("/services/web/1", f"{address}:80")
                     resolves(plain, "web", address)
