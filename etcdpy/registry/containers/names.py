@@ -58,7 +58,11 @@ def names_of(container: Container, settings: Settings, naming: Naming, *, has_si
         by_image = [Bid(relative(_image_name(container) + suffix), Reason.IMAGE) for suffix in suffixes]
     # A port with a name of its own is still the same container.
     service = settings.general.get("name") or _by_identity(container, "")[0].service
-    return Names((by_image or own)[0].name, [*own, Bid(container.name, Reason.ALIAS, service), *by_image])
+    aliases = [Bid(container.name, Reason.ALIAS, service)]
+    compose = compose_service(container) if chosen and naming is not Naming.REGISTRATOR else None
+    if compose and compose.name == container.name != chosen:  # so that its project can tell it from a stranger
+        aliases.append(Bid(f"{compose.name}.{compose.project}", Reason.ALIAS, service))
+    return Names((by_image or own)[0].name, [*own, *aliases, *by_image])
 
 
 def relative(path: str) -> str:

@@ -163,6 +163,7 @@ class Responder:
             return query.respond(NOTHING, SERVFAIL, self._flags, limit)
         if compose_name:
             answer = self._zone.answer_plain(compose_name, query.kind)
+            answer = answer or self._zone.answer_dotted(compose_name, query.kind)
         else:
             answer = self._zone.answer(query.name, query.kind)
         if answer is None and self._forwards:  # only then can this server be a container's resolver

@@ -35,5 +35,5 @@ class Scope(NamedTuple):
             return qualified
         is_own_service = name in self.declared or zone.remembers(qualified)
         if is_own_service and zone.is_complete and not is_chosen(name):
-            return None
+            return qualified if found and found.entries else None
         return name

@@ -64,3 +64,10 @@ def test_a_project_finds_a_container_name_in_the_cluster_only_while_its_own_cont
     db = Container("2", "postgres", "image", ports=(Port(80, "tcp", (("", 80),)),), labels=compose("shop", "db"))
     readers = Readers(on(3, "postgres"))
     assert (hosts(readers, "postgres", running=[db]), hosts(readers, "postgres", stopped=[db])) == ({3}, set())
+
+
+@pytest.mark.parametrize("health", ["healthy", "unhealthy"])
+def test_a_node_that_is_named_like_its_compose_service_is_found_under_a_common_service_name(health):
+    node = on(2, "db", health=health, SERVICE_NAME="nodes", **compose("shop", "db"))
+    assert hosts(Readers(node), depends_on="db") == {2}
+    assert hosts(Readers(OWN, dict.fromkeys(OWN), node, STRANGER)) == {2}
