@@ -254,6 +254,8 @@ def _places(
         ports |= {one: Port(*one) for one in traefik.named_ports(container.labels).values() if one not in ports}
         network = next(filter(None, map(container.labels.get, traefik.NETWORK_LABELS)), "")
     if shared := shared_place(container, containers, rules.network):
+        exposed = {number for number, _ in ports}
+        ports |= {(number, "tcp"): Port(number) for number in settings.requested_ports() if number not in exposed}
         return {port: shared._replace(port=port.number) for port in ports.values() or [NO_PORT]}
     labelled = container.labels.get(rules.address_label, "").partition("/")[0]  # without a subnet, as in `10.0.0.1/24`
     places = {}

@@ -83,6 +83,15 @@ class ContainerSettings:
     def names_port(self, port: int) -> bool:
         return bool(self._values.get(str(port)))
 
+    def requested_ports(self) -> list[int]:
+        """Return the ports that have their own name or health check."""
+        return [
+            int(port)
+            for port, values in self._values.items()
+            if re.fullmatch(r"[1-9][0-9]{0,4}", port) and int(port) < 1 << 16
+            if any(name == "name" or name.startswith("check_") for name in values)
+        ]
+
     def wants_service(self, ports: Collection[int]) -> bool:
         """Whether it has settings, and they don't say to ignore the container, or all of these ports."""
         asks = any(name != "ignore" for values in self._values.values() for name in values)

@@ -26,6 +26,7 @@ def found(**fields):
     ("fields", "places"),
     [
         ({"ports": PUBLISHED}, ["10.200.1.2:8000"]),
+        ({"labels": {"SERVICE_80_CHECK_HTTP": "/", "SERVICE_99999_NAME": "x"}}, ["10.200.1.2:80"]),
         ({"ports": (Port(80), Port(443))}, ["10.200.1.2:80", "10.200.1.2:443"]),
         ({"labels": {TRAEFIK_PORT: "80", "traefik.docker.network": "bridge"}}, ["10.200.1.2:80"]),
         ({"ports": (Port(80),), "addresses": {}, "network_mode": "container:pod"}, ["10.200.1.2:80"]),
