@@ -8,8 +8,10 @@ import logging
 import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
+from etcdpy.registry.checks import Check, CheckFailed
 from etcdpy.registry.containers.container import Container
 from etcdpy.registry.containers.plans import Plan
 from etcdpy.registry.health import Checking
@@ -94,9 +96,21 @@ class Checks:
 
         loop = asyncio.get_running_loop()
         check = plan.check_of(replace(instance, address=self._routes.get(instance.address, instance.address)))
+        check = partial(_with_bind_hint, check)
         checking = Checking(instance, check, plan.policy, passing_for=_trust_seconds(instance, plan))
         checking.start(report)
         return checking
+
+
+def _with_bind_hint(check: Check, timeout: float, is_cancelled: Callable[[], bool]) -> None:
+    """A container's loopback can't be probed from outside, so the hint is conditional."""
+    try:
+        check(timeout, is_cancelled)
+    except CheckFailed as error:
+        if "Connection refused" not in error.reason:
+            raise
+        hint = "If the program listens on 127.0.0.1, bind it to 0.0.0.0"
+        raise CheckFailed(f"{error}. {hint}", f"{error.reason}. {hint}") from None
 
 
 def _trust_seconds(instance: Instance, plan: Plan) -> float:

@@ -1,5 +1,6 @@
 """A critical instance says why, and since when."""
 
+import asyncio
 import itertools
 import json
 import sys
@@ -104,3 +105,20 @@ def test_a_container_says_why_it_is_critical(state, reason, caplog):
     assert reason in failed.health_reason
     assert later.health_changed == failed.health_changed > 5
     assert caplog.text.count("is critical") == (1 if reason == "unhealthy" else 0)
+
+
+@pytest.mark.parametrize("labels", [{"SERVICE_CHECK_TCP": "true"}, {"SERVICE_CHECK_HTTP": "/"}])
+def test_a_container_that_refuses_connections_gets_the_loopback_hint(labels):
+    web = Container("1", "web", "image", addresses={"mesh": "127.0.0.1"}, ports=(Port(free_port()),), labels=labels)
+    plans = find({"1": web}, Rules("h", "10.0.0.1", network="mesh")).plans
+
+    async def reason():
+        checks = Checks(lambda: None)
+        try:
+            checks.apply(plans)
+            await checks.first_results()
+            return checks.apply(plans)[0].health_reason
+        finally:
+            checks.close()
+
+    assert asyncio.run(reason()).endswith("bind it to 0.0.0.0")
