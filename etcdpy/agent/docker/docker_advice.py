@@ -76,7 +76,7 @@ def advice(dns: Address, host: Resolver) -> str:
     if not is_usable(dns):
         return f"Docker's {_why_unusable(dns)}."
     fields = ",\n".join(f'  "{name}": {json.dumps(values)}' for name, values in settings_for(dns, host).items())
-    text = f"So that containers find each other by name, add these lines to {DAEMON_JSON}, and restart Docker:"
+    text = f"Container names need these lines in {DAEMON_JSON}. If they are missing, add them and restart Docker:"
     return f"{text}\n{{\n{fields}\n}}" + ("" if host.servers else f"\nAlso {_ADD_FALLBACK}.")
 
 
