@@ -235,8 +235,8 @@ class _SharedCopy(_Copy):
             return  # a forked child shares the connections with its parent
         self.closed.set()
         for following in self.followings:
-            if isinstance(following.stream, BlockingStream):
-                following.stream.interrupt()
+            if isinstance(stream := following.stream, BlockingStream):  # its thread may drop it
+                stream.interrupt()
         with self.changed:
             self.changed.notify_all()
 

@@ -11,10 +11,12 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import islice
 from typing import Any, NoReturn
+from unittest.mock import Mock
 
 import pytest
 
 from etcdpy.client import Client, ClientClosed, PermissionDenied, Unavailable
+from etcdpy.client.blocking.connections import BlockingStream
 from etcdpy.client.flow import now
 from etcdpy.registry import AsyncDiscovery, Discovery, Instance, discovery, freshness
 from etcdpy.registry.catalogue import read_instance
@@ -420,3 +422,12 @@ def test_a_second_port_receives_no_calls_for_the_first(etcd, rule):
             etcd.set(f"/services/{key}", value.replace("passing", "critical") if key.endswith("-3:8000") else value)
     assert chosen("shop-api") == {("h1", 8000), ("h2", 8000)}
     assert chosen("shop-api-10000") == {("h1", 10000), ("h2", 10000), ("h3", 10000)}
+
+
+def test_closing_survives_a_thread_that_drops_its_stream_at_the_same_moment(etcd, monkeypatch):
+    stream = Mock(spec=BlockingStream)
+    reads = iter([stream])
+    monkeypatch.setattr(discovery._SharedCopy, "_follow", lambda *_: None)
+    monkeypatch.setattr(Following, "stream", property(lambda _: next(reads, None)))
+    Discovery(etcd).close()
+    stream.interrupt.assert_called_once()
