@@ -139,6 +139,7 @@ def follow_the_way_with_the_agent(machines: Machines) -> None:
     machines.lose("infra1", "infra2")
 
 
+@pytest.mark.long
 @pytest.mark.timeout(900)
 @pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))
 @needs_systemd

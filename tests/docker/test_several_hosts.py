@@ -142,6 +142,7 @@ def finds_other_names(host: Daemon) -> None:
     prints(host, f"docker run --rm busybox nslookup -type=a {OTHER_NAME}. {host.address}", OTHER_ADDRESS)
 
 
+@pytest.mark.long
 def test_with_the_compose_file_a_container_reaches_another_host(
     host: Daemon, hosts: list[Daemon], tmp_path: Path
 ) -> None:
