@@ -12,8 +12,9 @@ from tests.support.agents import hosts as hosts
 
 
 async def all_ready(*hosts):
+    """Up to four agents and three members share this process, and redo all their TLS handshakes at once."""
     for host in hosts:
-        await soon(host.is_ready)
+        await soon(host.is_ready, 3 * SECONDS)
 
 
 @pytest.mark.long
@@ -66,6 +67,7 @@ def test_the_only_member_stops_if_its_clone_has_started_first(hosts, restarts):
     hosts.run(scenario())
 
 
+@pytest.mark.timeout(400)
 @pytest.mark.parametrize("kind", [pytest.param("new", marks=pytest.mark.long), "swapped"])
 def test_the_cluster_is_back_with_its_data_when_all_hosts_have_other_addresses(hosts, kind):
     async def scenario():

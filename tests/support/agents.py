@@ -226,8 +226,8 @@ def hosts(tmp_path_factory, monkeypatch, caplog) -> Hosts:
     return Hosts(tmp_path_factory.mktemp("a"), monkeypatch)  # a short path, for Docker's socket
 
 
-async def soon(question) -> None:
-    async with asyncio.timeout(SECONDS):
+async def soon(question, seconds=SECONDS) -> None:
+    async with asyncio.timeout(seconds):
         while not await question():  # noqa: ASYNC110
             await asyncio.sleep(0.1)
 

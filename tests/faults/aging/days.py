@@ -104,9 +104,11 @@ class Days:
 
     async def pass_one(self):
         """A heartbeat that is under way at the jump arrives a day late, and sets its follower back by a day. So all
-        members get a write with the new time before one of them is elected."""
+        members get a write with the new time before one of them issues a token or is elected."""
         self.number += 1
         self._renew_certificates()
+        await self.v2(self.members[0], "PUT", "keys/today", data={"value": str(self.number)})
+        await self.cluster.settle()
         member, token = self.members[self.number % 3], await self.log_in(self.members[0])
         await self._replace_lease(token)
         await self._elect()

@@ -38,6 +38,10 @@ SMALL_LIMITS = {
 REMOVED_IDS = {"Membership.removed", "Transport._removed"}
 """As in etcd, a cluster remembers the id of each removed member, so that it can never come back."""
 
+LAZY_QUEUES = {"Share._jobs", "_Jobs._of_socket", "_Jobs._others"}
+"""A client gets up to three queues when it first has to wait for the CPU, which depends on the machine's load.
+A leaked client would still show in the other fields of `Share`."""
+
 POOL_THREADS = 8
 
 
@@ -104,4 +108,4 @@ def test_nothing_grows_and_the_members_still_work_and_restart(tmp_path, monkeypa
         monkeypatch.setattr(f"{module}.real_runtime", days.runtime)
     run_prepared(tmp_path, days.prepare, scenario)
     grown = growing(samples)
-    assert grown.keys() == REMOVED_IDS, "\n".join(map(str, grown.items()))
+    assert grown.keys() - LAZY_QUEUES == REMOVED_IDS, "\n".join(map(str, grown.items()))
