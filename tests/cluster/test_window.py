@@ -4,6 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from cluster.command_queue import CommandQueue
 from cluster.window import MIN_BYTES, Window
 
 MS = 1_000_000
@@ -18,7 +19,7 @@ def limit_after_slowdown(latency_ms, disk_seconds):
         window.set_disk_latency(disk_seconds if is_slow else 0)
         window.add(number, window.limit + 1 if is_slow else 100, 0)
         clock.return_value += (latency_ms if is_slow else 5) * MS
-        window.take_from(Mock(), 0)
+        window.take_from(CommandQueue(), 0)
         window.applied(number)
     return window.limit
 

@@ -727,7 +727,7 @@ def test_a_slow_disk_prepares_space_with_fewer_fsyncs_unless_it_is_small(seconds
     driver = DurableDriver(config=StorageConfig())
     driver.disk.capacity = capacity
     grown(1, driver)
-    driver.storage.latency = Mock(slow_seconds=seconds)
+    driver.storage.latency.slow_seconds = seconds
     driver.disk.on_sync = synced = Mock()
     for index in range(2, 10):
         driver.save(None, [entry(index, size=1 << 20)])
