@@ -17,7 +17,7 @@ from cluster.codec import Kind, pack_value, prefix_of, unpack_payload, unpack_va
 from cluster.errors import without_frames
 from cluster.members.cluster_version import FIRST, ClusterVersion, Version
 from cluster.members.first_state import FirstState
-from cluster.members.membership import Member, Membership, MembershipError, unpack_member
+from cluster.members.membership import Member, Membership, MembershipError, is_replacement, unpack_member
 from cluster.members.term_starts import TermStarts
 from cluster.proposals import Proposals
 from cluster.state_machine import Position, StateMachine, UnknownCommand
@@ -51,7 +51,7 @@ def is_readable(entry: Entry, accepts: Callable[[int, Any], bool] | None = None)
     try:
         if entry.type == EntryType.CONF_CHANGE:
             change, _, member, _ = decode_conf_change(entry.data)
-            return change.node_id == member.id
+            return change.node_id == member.id or is_replacement(change, member)
         kind, _, body = _decode_proposal(entry.data)
     except (ValueError, TypeError, AttributeError, ConfChangeRefused):
         return False
@@ -276,9 +276,23 @@ class Applier:
 
     def _apply_conf_change(self, entry: Entry) -> None:
         change, proposal_id, member, max_learners = decode_conf_change(entry.data)
+        before = self._membership.get(change.node_id)
         result = self._change_membership(change, member, max_learners, entry)
         self._configure(change if result is None else None)
+        if result is None and before is not None and is_replacement(change, member):
+            result = self._add_successor(Member(member.id, "", before.peer_urls, stays_learner=before.stays_learner))
         self._proposals.answer(proposal_id, [result])
+
+    def _add_successor(self, successor: Member) -> MembershipError | None:
+        """The second half of a replacement. For the state machine, both halves are one change."""
+        addition = ConfChange(ConfChangeType.ADD_LEARNER, successor.id)
+        try:
+            self._membership.check(addition, successor)
+        except MembershipError as refusal:
+            return without_frames(refusal)
+        self._membership.apply(addition, successor)
+        self._configure(addition)
+        return None
 
     def _change_membership(
         self, change: ConfChange, member: Member, max_learners: int | None, entry: Entry

@@ -36,7 +36,7 @@ from cluster.errors import (
 )
 from cluster.forwarded import ForwardedProposals
 from cluster.members.cluster_version import ClusterVersion, Version
-from cluster.members.membership import Member, Membership, MembershipError, pack_member
+from cluster.members.membership import Member, Membership, MembershipError, pack_member, successor_id
 from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES, check_reconfiguration
 from cluster.process.logs import get_logger
 from cluster.process.runtime import Timer
@@ -328,6 +328,12 @@ class ClusterNode:
             done(without_frames(refusal))
             return
         self._propose_alone(proposal_id, change, done)
+
+    def replace_member(self, member_id: int, done: Done) -> None:
+        """Proposes the entry that `member_changes/replacements.py` describes. `done` is as for `change_membership`."""
+        proposal_id = self._proposals.next_id()
+        context = pack_value([proposal_id, pack_member(Member(successor_id(member_id), "", ()))])
+        self._propose_alone(proposal_id, ConfChange(ConfChangeType.REMOVE, member_id, context), done)
 
     def _is_early_promotion(self, change: ConfChange) -> bool:
         """Whether the learner's disk has stalled, or an operator promotes it while it is behind or silent.

@@ -78,6 +78,9 @@ class ReplicaConfig(NamedTuple):
     since: Callable[[Any], Version | str] | str = known_from_the_start
     """A function that returns the first version to support a command, or one version string for all commands. If the
     function raises `ValueError` for a peer's command, the leader rejects the command."""
+    compares_histories: bool = False
+    """Refuse peers from another bootstrap of the same cluster. Set it only if `version` rules out members with a
+    library older than 0.7, whose snapshots lose the history ID."""
 
 
 class ReplicaTransport(TransportPort, PeersPort, Protocol):
@@ -228,7 +231,10 @@ class Replica:
         """Handles connections from peers that are not in `membership`."""
         self._data_loss: DataLossCheck | None = None
         if files.directory_file is not None:
-            self._data_loss = DataLossCheck(files.directory_file, self.storage, self.node, runtime, self._data_lost)
+            history = (lambda: version.history) if config.compares_histories else int
+            self._data_loss = DataLossCheck(
+                files.directory_file, self.storage, self.node, runtime, self._data_lost, history
+            )
         transport.data_check = self._data_loss
 
     # Start and stop
@@ -406,6 +412,8 @@ class Replica:
         if self.membership.version != self._synced_membership:
             self._sync_peers()
             self._save_peers()
+        if self._data_loss is not None and self._data_loss.assumed_histories:
+            self._data_loss.verify_history()
         if self._must_publish:
             self._publish()
         self.disk.after_ready()

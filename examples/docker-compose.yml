@@ -11,7 +11,7 @@ x-cluster: &cluster
   ETCDCTL_ENDPOINTS: https://${INFRA1}:2379,https://${INFRA2}:2379,https://${INFRA3}:2379
   ETCDCTL_CA_FILE: /etcdpy/pki/ca.pem
 
-# Asks /readyz at the address in METRICS. The first host has ten minutes to wait for a second one.
+# Asks /readyz at the address in METRICS. The first host has ten minutes to wait for the other two.
 x-ready: &ready
   test:
     - CMD
@@ -43,6 +43,7 @@ services:
       ETCD_LISTEN_PEER_URLS: https://0.0.0.0:2380
       ETCD_INITIAL_ADVERTISE_PEER_URLS: https://${ADDRESS}:2380
       ETCD_INITIAL_CLUSTER: infra1=https://${INFRA1}:2380,infra2=https://${INFRA2}:2380,infra3=https://${INFRA3}:2380
+      ETCD_AUTO_REJOIN: "true"
       ETCD_AUTO_TLS: "false"
       ETCD_CERT_FILE: pki/server-${NAME}.pem
       ETCD_KEY_FILE: pki/server-${NAME}-key.pem

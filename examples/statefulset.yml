@@ -44,7 +44,7 @@ metadata:
 spec:
   serviceName: etcd
   replicas: 3
-  podManagementPolicy: Parallel  # the first member is not ready without a second one
+  podManagementPolicy: Parallel  # bootstrapping needs all members
   selector:
     matchLabels: {app: etcd}
   template:
@@ -90,6 +90,7 @@ spec:
             - --initial-advertise-peer-urls=http://$(POD).etcd:2380
             - --initial-cluster=etcd-0=http://etcd-0.etcd:2380,etcd-1=http://etcd-1.etcd:2380,etcd-2=http://etcd-2.etcd:2380
             - --initial-cluster-token=etcd.$(NAMESPACE)
+            - --auto-rejoin  # a member with an empty or damaged volume replaces itself
             - --auto-compaction-retention=1h
             - --quota-backend-bytes=600000000  # fits the memory and the volume: see docs/reference/run/sizing.md
           ports:

@@ -15,6 +15,9 @@ checked the response and stored the peer's id. So two members that exchange vote
 Raft also takes the first snapshots of all members for equal. So restored members compare a hash of theirs, and members
 that join later adopt it.
 
+Two clusters that were bootstrapped with the same flags repeat each other's ids, terms and indexes, so Raft would splice
+their logs. Members with different history ids refuse each other. Neither stops, because both may have clients' writes.
+
 Only a member of this cluster is believed (`transport/strangers.py`).
 
 The verdict is stored, too. Otherwise, the next start could meet a peer that knows less.
@@ -66,6 +69,7 @@ class DataLossCheck:
         node: ClusterNode,
         runtime: Runtime,
         on_lost: Callable[[], None],
+        history: Callable[[], int] = int,
     ) -> None:
         """Begins a new run. Raises DataLost if an earlier run has found a loss."""
         saved = file.saved
@@ -85,6 +89,8 @@ class DataLossCheck:
         self._started_at = self._saved_at = runtime.monotonic()
         self._has_reported_stranger = False
         self._differing: set[int] = set()
+        self._history = history
+        self.assumed_histories: dict[int, int] = {}  # of accepted peers, until `verify_history` confirms them
 
     @property
     def is_blank(self) -> bool:
@@ -101,7 +107,14 @@ class DataLossCheck:
         run = own.runs[-1] if own.runs else 0
         proof = int.from_bytes(hmac.digest(own.secret, b"%d" % peer, "sha256")[:8]) if own.secret else 0
         return Introduction(
-            own.id, run, self._is_in_restored_cluster, *self._known(peer), own.origin, own.first_state, proof
+            own.id,
+            run,
+            self._is_in_restored_cluster,
+            *self._known(peer),
+            own.origin,
+            own.first_state,
+            proof,
+            self._history(),
         )
 
     def _known(self, peer: int) -> KnownPeer:
@@ -155,7 +168,34 @@ class DataLossCheck:
             reason = "was restored from a backup together with the cluster, and this data directory was not"
         if reason:
             self._lose(peer, reason)
-        return not reason and not begins_otherwise and self._accepts_first_state(peer, theirs)
+        if reason or begins_otherwise:
+            return False
+        return self._accepts_first_state(peer, theirs) and self._accepts_history(peer, theirs)
+
+    def _accepts_history(self, peer: int, theirs: Introduction) -> bool:
+        """A member without a history id yet sides with the first peer that has one."""
+        if not theirs.history:
+            return True
+        own = self._history() or next(iter(self.assumed_histories.values()), theirs.history)
+        if own == theirs.history:
+            self.assumed_histories[peer] = own
+            return True
+        if peer not in self._differing:
+            self._differing.add(peer)
+            log.error(
+                "this member and a peer have different histories, because the cluster was bootstrapped twice: choose"
+                " the data to keep, and rebuild the other members, or use --force-new-cluster if it has no quorum",
+                extra={"fields": {"peer": f"{peer:x}", "history": f"{own:x}", "peer_history": f"{theirs.history:x}"}},
+            )
+        return False
+
+    def verify_history(self) -> None:
+        """Call this after applying entries. They may reveal another history than that of a connected peer."""
+        if own := self._history():
+            assumed, self.assumed_histories = self.assumed_histories, {}
+            for peer, history in assumed.items():
+                if history != own:
+                    self._lose(peer, "has another history, and this member's log may contain entries of both")
 
     def _accepts_first_state(self, peer: int, theirs: Introduction) -> bool:
         """Neither member is wrong until the data of one has a quorum."""

@@ -64,6 +64,16 @@ def compute_member_id(peer_urls: Iterable[str], token: str, added_at_seconds: in
     return _first_eight_bytes(("".join(sorted(peer_urls)) + token + suffix).encode())
 
 
+def successor_id(member_id: int) -> int:
+    """The ID of the learner that replaces a member after data loss. A retried replacement computes the same ID."""
+    return _first_eight_bytes(b"successor of %x" % member_id)
+
+
+def is_replacement(change: ConfChange, member: Member) -> bool:
+    """Whether the change removes a member and adds its successor in one entry (`member_changes/replacements.py`)."""
+    return change.type == ConfChangeType.REMOVE and member.id == successor_id(change.node_id)
+
+
 def compute_cluster_id(member_ids: Iterable[int]) -> int:
     return _first_eight_bytes(b"".join(id_.to_bytes(8, "big") for id_ in sorted(member_ids)))
 

@@ -77,17 +77,20 @@ class DataDir:
             raise
         return cls(path, wal, snap, locks)
 
-    def set_aside(self) -> list[str]:
+    def set_aside(self, label: str = "") -> list[str]:
         """Move the member's files aside, so that a new member can use this data directory.
+
+        Args:
+            label: Appended to `aside` in the new directory names, before a sequence number.
 
         Returns:
             The directories that now contain the files. The files of a separate `--wal-dir` stay inside it.
         """
         member = os.path.join(self.path, "member")
-        places = [_free_name(f"{member}.aside")]
+        places = [_free_name(f"{member}.aside{label}")]
         os.rename(member, places[0])
         if not self.wal_dir.startswith(member + os.sep):
-            places.append(_free_name(os.path.join(self.wal_dir, "aside")))
+            places.append(_free_name(os.path.join(self.wal_dir, f"aside{label}")))
             _move_files(self.wal_dir, places[1])
         RealDisk().fsync_dir(self.path)
         for directory in (member, self.snap_dir, self.wal_dir):

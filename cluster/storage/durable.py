@@ -491,6 +491,13 @@ def storage_exists(disk: Disk, wal_dir: str) -> bool:
     return WAL.exists(disk, wal_dir)
 
 
+def has_member_files(disk: Disk, snap_dir: str, origin: Origin = Origin.OTHER) -> bool:
+    """Whether the files beside the log are more than the remains of an interrupted `create_storage`."""
+    before = read_directory(disk, directory_path(snap_dir))
+    has_data = before.id != 0 or (before.origin == Origin.RESTORED and origin != Origin.RESTORED)
+    return has_data or any(name.index > LAST_FIRST_INDEX for name in Snapshotter(disk, snap_dir).names())
+
+
 def create_storage(
     disk: Disk,
     wal_dir: str,
@@ -510,9 +517,7 @@ def create_storage(
         raise ValueError(f"a member cannot begin at index {first.index}")
     snapshotter = Snapshotter(disk, snap_dir)
     snapshotter.clean()
-    before = read_directory(disk, directory_path(snap_dir))
-    has_data = before.id or (before.origin == Origin.RESTORED and origin != Origin.RESTORED)
-    if has_data or any(name.index > LAST_FIRST_INDEX for name in snapshotter.names()):
+    if has_member_files(disk, snap_dir, origin):
         raise CorruptLog(wal_dir, 0, f"the log is missing, but there are snapshots of a member. {_HALF_LOST}")
     hashed = FirstStateHash()
     pieces = map(hashed.add, pieces)

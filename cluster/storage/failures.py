@@ -48,6 +48,12 @@ class DataCorrupt(_AtOffset, ValueError):
 REBUILD = "run `etcdpyctl member rebuild`, which replaces the member by one with a new id"
 """What an operator must do about a member that has lost data."""
 
+WITHOUT_QUORUM = (
+    "If most members have lost data, for example after a rollback to VM backups, no quorum can replace them: restart"
+    " the member with the newest data with --force-new-cluster, then empty the others, register each with"
+    " `etcdpyctl member add`, and start it with --initial-cluster-state existing (docs/run/recovery.md)"
+)
+
 
 class DataLost(DataCorrupt):
     """The files are valid, but they lack data that this member once had."""

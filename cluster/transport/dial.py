@@ -136,10 +136,17 @@ class Dialler:
         Raises:
             DialError: The peer is unreachable, or the response status is not 200.
         """
+        return await self._fetch(url, "GET", path, {})
+
+    async def post(self, url: str, path: str) -> Answer:
+        """Send a POST request without a body, and return the response. Fails like `get`."""
+        return await self._fetch(url, "POST", path, {"Content-Length": "0"})
+
+    async def _fetch(self, url: str, method: str, path: str, headers: Mapping[str, str]) -> Answer:
         connection = await self._open(url)
         try:
             begun = perf_counter()
-            connection.writer.write(_head(url, "GET", path, {"Connection": "close"}))
+            connection.writer.write(_head(url, method, path, {**headers, "Connection": "close"}))
             answer = await _read_answer(connection.reader)
             answer.seconds = perf_counter() - begun
             return answer

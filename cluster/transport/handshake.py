@@ -76,11 +76,11 @@ def request_headers(identity: Identity, to: int) -> dict[str, str]:
         _VERSION: identity.version,
         "X-Raft-Protocol": PROTOCOL_VERSION,
         **({_PEER_URLS: ",".join(identity.peer_urls)} if identity.peer_urls else {}),
-        **({_TOKEN: _hashed(identity.token)} if identity.token else {}),
+        **({_TOKEN: token_hash(identity.token)} if identity.token else {}),
     }
 
 
-def _hashed(token: str) -> str:
+def token_hash(token: str) -> str:
     return hashlib.sha256(token.encode("utf-8", "surrogateescape")).hexdigest()[:16]
 
 
@@ -111,7 +111,7 @@ def check(
     if protocol != PROTOCOL_VERSION:
         return Refusal(412, "incompatible protocol version")
     if cluster_id != identity.cluster_id:
-        has_other_token = _TOKEN in headers and headers[_TOKEN] != _hashed(identity.token)
+        has_other_token = _TOKEN in headers and headers[_TOKEN] != token_hash(identity.token)
         return Refusal(MISMATCH, OTHER_TOKEN if has_other_token else "cluster ID mismatch")
     if to != identity.member_id:
         return Refusal(412, "to field mismatch")

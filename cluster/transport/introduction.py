@@ -20,7 +20,7 @@ _NUMBERS_BEFORE_0_5 = 7
 class Introduction(NamedTuple):
     """The sender's directory, and the sender's knowledge of the receiver's. 0 means unknown. `is_restored` is set if
     the sender has taken part in a cluster that was restored from a backup. `origin` and `first_state` are those of its
-    directory. `proof` is a secret of these two members."""
+    directory. `proof` is a secret of these two members. `history` is the id in `members/cluster_version.py`."""
 
     directory_id: int
     run: int
@@ -31,6 +31,7 @@ class Introduction(NamedTuple):
     origin: int = 0
     first_state: int = 0
     proof: int = 0
+    history: int = 0
 
 
 class DataCheck(Protocol):

@@ -30,10 +30,10 @@ member = click.Group("member")
 def rebuild_command(flags: Options, data_dir: Path, wal_dir: Path | None, name: str | None) -> None:
     """Rebuild a member with damaged or lost files.
 
-    The member must be stopped, and the others running. --endpoints or ETCDCTL_ENDPOINTS must name them. This removes
-    the member from the cluster, and adds it again with a new id and the same peer URLs. A learner stays a learner. Its
-    old files are kept. Afterwards, start the member with its usual command line: it copies the data from the other
-    members. If this command is interrupted, run it again.
+    Stop the member first, and list the running members in --endpoints or ETCDCTL_ENDPOINTS. The command removes the
+    member from the cluster, adds it again with a new ID and the same peer URLs, and sets its old files aside. A learner
+    stays a learner. Then start the member as usual, and it replicates the data from its peers. If the command is
+    interrupted, run it again. A member with --auto-rejoin does all this by itself.
     """
     # Imported late, so that other commands don't load these parts of the server.
     from cluster.storage.data_dir import DataDir
@@ -74,11 +74,13 @@ def _target(flags: Options) -> Target:
 def _failures() -> Iterator[None]:
     """Shows expected failures as one line, without a traceback."""
     from cluster.storage.data_dir import DataDirInUse
-    from cluster.storage.failures import DataCorrupt, DiskFull, StorageFailed
+    from cluster.storage.failures import WITHOUT_QUORUM, DataCorrupt, DiskFull, StorageFailed
     from etcdpy.recovery.members_api import ApiError
     from etcdpy.recovery.rebuild import CannotRebuild
 
     try:
         yield
-    except (ApiError, CannotRebuild, DataDirInUse, DataCorrupt, DiskFull, StorageFailed, OSError) as error:
+    except ApiError as error:
+        raise click.ClickException(f"{error}. {WITHOUT_QUORUM}" if error.may_lack_quorum else str(error)) from None
+    except (CannotRebuild, DataDirInUse, DataCorrupt, DiskFull, StorageFailed, OSError) as error:
         raise click.ClickException(str(error)) from None

@@ -30,6 +30,10 @@ Result = TypeVar("Result")
 class ApiError(Exception):
     """No endpoint answered, or the cluster rejected the request. The text is one line for the user."""
 
+    def __init__(self, message: str, *, may_lack_quorum: bool = False) -> None:
+        super().__init__(message)
+        self.may_lack_quorum = may_lack_quorum
+
 
 class ClusterMembers(NamedTuple):
     cluster_id: int
@@ -116,7 +120,7 @@ class MembersApi:
                 with suppress(PermissionDenied), self._client(ANSWER_SECONDS) as etcd:
                     return etcd.run(change(etcd.session))
         except (Unavailable, UnknownOutcome) as error:
-            raise ApiError(f"cannot {purpose}: {error}") from None
+            raise ApiError(f"cannot {purpose}: {error}", may_lack_quorum=True) from None
         except EtcdError as error:
             raise ApiError(f"the cluster rejected the request to {purpose}: {error}") from None
         return self._run(purpose, change(self._session))
@@ -135,6 +139,7 @@ class MembersApi:
             except EtcdError as error:
                 last = self._session.last
                 if last is None or last.status < 400:
-                    raise ApiError(f"cannot {purpose}: {error}") from None
+                    raise ApiError(f"cannot {purpose}: {error}", may_lack_quorum=True) from None
                 reason = error if isinstance(last.json(), dict) else last.text().strip().partition("\n")[0]
-                raise ApiError(f"the cluster rejected the request to {purpose}: {last.status} {reason}") from None
+                message = f"the cluster rejected the request to {purpose}: {last.status} {reason}"
+                raise ApiError(message, may_lack_quorum=last.status >= 500) from None

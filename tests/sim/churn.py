@@ -14,6 +14,7 @@ from raft.messages import ConfChangeType
 
 from .member import DOWN, REMOVED, RUNNING, SimMember
 from .quorum import majority
+from .releases import NEW
 
 if TYPE_CHECKING:
     from .world import World
@@ -49,7 +50,7 @@ class Churn:
 
     def _replace_lost(self) -> None:
         newest = self._world.most_advanced()
-        if newest is None or self.under_way:
+        if newest is None or self.under_way or (self._world.rejoins.is_on and newest.cluster_version == NEW):
             return
         for member in newest.membership.members:
             lost = self._world.members.get(member.id)
@@ -65,7 +66,16 @@ class Churn:
     def may_lose_one(self) -> bool:
         """Whether the cluster keeps its majority if one more disk is damaged."""
         newest = self._world.most_advanced()
-        return newest is not None and not self.under_way and not self.lost and len(newest.raw.conf_state.voters) >= 3
+        if newest is None or self.under_way or self.lost:
+            return False
+        voters = newest.raw.conf_state.voters
+        if self._world.rejoins.is_on and not all(self._knows(voter, voters) for voter in voters):
+            return False  # the previous replacement is not over
+        return len(voters) >= 3
+
+    def _knows(self, member_id: int, voters: tuple[int, ...]) -> bool:
+        member = self._world.members.get(member_id)
+        return member is not None and member.state == RUNNING and member.raw.conf_state.voters == voters
 
     # Changes
 

@@ -650,6 +650,13 @@ EDITS = [
         'own, last_index = self._directory, self._storage.last_index\n    if not self.is_blank: return ""',
         seeds=200,
     ),
+    Edit(
+        "lost_data_is_not_confirmed",
+        "a leader replaces a silent member that has not confirmed the request",
+        "cluster.member_changes.replacements:Replacements._after_call_back",
+        "node = self._node",
+        "node = self._node\n    report = Report(node.membership.cluster_id, (), self._since, gives_up=member.id)",
+    ),
     # Time.
     Edit(
         "keys_never_expire",

@@ -109,6 +109,8 @@ class Healing:
         leader = self._leader
         if leader is None or any(member.state == DOWN for member in self._world.members.values()):
             return False
+        if self._world.rejoins.is_pending and leader.cluster_version == NEW:
+            return False
         members = self._of(leader)
         if any(member.id not in leader.membership.removed for member in self._removed_but_running(leader)):
             return False

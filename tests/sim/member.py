@@ -324,7 +324,9 @@ class SimMember:
                 machine,
                 self.transport,
                 self._runtime(),
-                plan.replica_config._replace(version=self.program, since=since, client_urls=(f"http://{self}:2379",)),
+                plan.replica_config._replace(
+                    version=self.program, since=since, compares_histories=True, client_urls=(f"http://{self}:2379",)
+                ),
             )
         self.has_stored_run = files.directory_file.saved.runs != runs
         add_regular_work(self.replica, machine, plan.config, self._runtime(), self._start_steps)

@@ -110,7 +110,8 @@ class Plan:
         self.strict_reconfig = random.random() < 0.5
         self.promotes = random.random() < 0.5
         self.wall_skew_ns = random.choice((0, 1, 30)) * SECOND
-        self.is_upgrade = random.random() < 0.6
+        self.auto_rejoins = seed % DATA_LOSS_EVERY == 0 and seed % 3 != 0
+        self.is_upgrade = random.random() < 0.6 and not self.auto_rejoins
         self.config = Config(
             election_timeout_ms=self.election_ticks * self.tick_ns // MILLISECOND,
             auto_compaction_mode="revision",

@@ -60,3 +60,12 @@ def test_a_failing_schedule_is_shrunk() -> None:
         kept = shrink(3, steps, failure, fails=lambda skipped: culprit.number not in skipped)
     assert f"(fault {culprit.number})" in kept
     assert kept.count("(fault ") == 1
+
+
+@pytest.mark.long
+def test_lost_members_replace_themselves() -> None:
+    with small():
+        worlds = [World(seed, 3000) for seed in (14, 49, 161)]
+        for world in worlds:
+            world.run()
+    assert any(line.endswith(" rejoins") for world in worlds for line in world.lines)

@@ -24,6 +24,7 @@ from .healing import Healing
 from .member import DOWN, LOST, REMOVED, RUNNING, SimMember
 from .network import Network
 from .plan import MILLISECOND, SECOND, Plan
+from .rejoins import Rejoins
 from .v3_clients import V3Clients
 from .watch import Violation, Watch
 
@@ -55,6 +56,7 @@ class World:
         self.network = Network(self)
         self.faults = Faults(self)
         self.churn = Churn(self)
+        self.rejoins = Rejoins(self)
         self.clients = Clients(self)
         self._make_members()
 
@@ -180,6 +182,7 @@ class World:
         for number in range(self.plan.clients):
             self.clients.begin(number)
         self.churn.begin()
+        self.rejoins.begin()
         if self.plan.has_v3:
             V3Clients(self).begin()
         self._safety_phase()

@@ -149,6 +149,12 @@ class Config:
         DEFAULT_CLIENT_URL, _or_client_default(client_urls), "This member's client URLs, as clients reach them."
     )
     max_learners: int = _clustering("1", integer(0), "Maximum number of members that are added as learners.")
+    auto_rejoin: bool = _clustering(
+        "false",
+        boolean,
+        "If this member's data is empty, damaged or outdated, rejoin the cluster with a new ID instead of exiting."
+        " Bootstrapping then requires all members of --initial-cluster.",
+    )
     strict_reconfig_check: bool = _clustering(
         "true", boolean, "Reject membership changes that would cost the cluster its quorum."
     )

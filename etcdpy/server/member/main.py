@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 from cluster.members.cluster_version import ProgramTooOld
 from cluster.storage.data_dir import DataDirInUse
 from cluster.storage.disk import RealDisk
-from cluster.storage.failures import REBUILD, DataCorrupt, DataLost, DiskFull, StorageFailed
+from cluster.storage.failures import REBUILD, WITHOUT_QUORUM, DataCorrupt, DataLost, DiskFull, StorageFailed
 from etcdpy.base.names.srv import SrvRecord, srv_records
 from etcdpy.base.names.urls import known_addresses, patiently
 from etcdpy.server.config.config import FLAGS, Config, Machine, PrintRequested, VersionRequested, parse
@@ -117,6 +117,8 @@ def _run(config: Config, connect: Connect | None) -> int:
     except (OSError, StorageFailed, DiskFull, DataCorrupt, ProgramTooOld) as error:
         is_damage = isinstance(error, DataCorrupt) and not isinstance(error, DataLost)
         reason = f"{error}. {_recovery_advice(config, error.__cause__)}" if is_damage else str(error)
+        if isinstance(error, DataLost):
+            reason += f". {WITHOUT_QUORUM}"
         log.critical("member stopped", extra={"fields": {"reason": reason}})
         return FAILED
 

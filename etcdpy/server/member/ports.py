@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import NamedTuple
 
@@ -73,11 +73,13 @@ class Ports(NamedTuple):
 
 class Peers(NamedTuple):
     """The connections to the other members. `stats` counts their messages. `raft` adds the endpoints for these messages
-    to the handler of all other requests. `ask` sends a GET request to a peer URL."""
+    to the handler of all other requests. `ask` sends a GET request to a peer URL. `routes` are further
+    endpoints for peers."""
 
     stats: TransportStats
     raft: Callable[[AiohttpHandler], AiohttpHandler]
     ask: Ask
+    routes: Mapping[str, Route] = {}
 
 
 def open_ports(
@@ -157,7 +159,7 @@ def open_ports(
     }
     return Ports(
         _client_port(config, policy, v2, v3, feed, routes, page.reports, clients, client_metrics, audit),
-        _peer_port(cluster, page.peer_routes, peers.raft),
+        _peer_port(cluster, {**page.peer_routes, **peers.routes}, peers.raft),
         _metrics_port(config, {**health.routes, "/metrics": Route((), metrics)}),
     )
 

@@ -21,20 +21,24 @@ from cluster.members.cluster_version import ClusterVersion
 from cluster.process.runtime import real_runtime
 from cluster.process.system import FDATASYNC_IS_DURABLE
 from cluster.recovery.new_cluster import force_new_cluster
+from cluster.recovery.rejoin_plan import Situation, bootstrap_conflict
 from cluster.recovery.replay import replay
 from cluster.replica import ReplicaConfig
 from cluster.start.assembly import Assembly
 from cluster.start.bootstrap import CannotJoin, InitialCluster
 from cluster.start.joining import NoPeerAnswers
 from cluster.storage.data_dir import DataDir
+from cluster.storage.directory_file import Origin
 from cluster.storage.disk import RealDisk
-from cluster.storage.durable import LAST_FIRST_INDEX, OpenedStorage, StorageConfig
+from cluster.storage.durable import LAST_FIRST_INDEX, OpenedStorage, StorageConfig, storage_exists
+from cluster.storage.failures import DataCorrupt, StorageFailed
 from cluster.storage.flusher import Flusher, NoFlusher
 from cluster.storage.measured_disk import MeasuredDisk
 from cluster.storage.snapshot_format import CorruptSnapshot
 from cluster.storage.syncer import WorkerThread
 from cluster.transport.dial import Connect, Dialler, open_connection
 from cluster.transport.handler import peer_handler
+from cluster.transport.reports import survey
 from etcdpy import __version__
 from etcdpy.base.compiled import is_compiled
 from etcdpy.base.moved import logger_name
@@ -51,6 +55,8 @@ from etcdpy.server.member.initial_check import DataDiffers
 from etcdpy.server.member.member_tls import MemberTls, make_tls, warnings
 from etcdpy.server.member.ports import Peers, Ports, open_ports
 from etcdpy.server.member.publication import Publication
+from etcdpy.server.member.rejoin.auto_rejoin import AutoRejoin
+from etcdpy.server.member.rejoin.peer_api import RejoinApi
 from etcdpy.server.member.repacking import Repacking
 from etcdpy.server.member.state_machine import StateMachine
 from etcdpy.server.member.stop_deadline import AFTER_REPLICA, StopDeadline
@@ -76,6 +82,8 @@ log = logging.getLogger(logger_name(__name__))
 REQUEST_GRACE_SECONDS = 5.0
 """A request waits for two election timeouts and this time, as in etcd."""
 POLL_SECONDS = 0.01
+SURVEY_SECONDS = 1.0
+"""Before it bootstraps, a member waits this long for peers that may already run, as in etcd."""
 
 
 async def serve(config: Config, connect: Connect = open_connection, *, ends_process: bool = False) -> int:
@@ -84,39 +92,57 @@ async def serve(config: Config, connect: Connect = open_connection, *, ends_proc
     the storage's errors.
 
     With `ends_process`, the process exits at the stop's deadline at the latest, also if this function has returned."""
+    rejoin = AutoRejoin(config)
+    while True:
+        try:
+            code = await _serve_once(config, connect, rejoin, ends_process)
+            if not rejoin.is_due:
+                return code
+        except DataDiffers as reason:
+            if not rejoin.is_due:
+                log.critical("member stopped", extra={"fields": {"reason": str(reason)}})
+                return 1
+        except (DataCorrupt, StorageFailed):
+            if not rejoin.is_due:
+                raise
+
+
+async def _serve_once(config: Config, connect: Connect, rejoin: AutoRejoin, ends_process: bool) -> int:
     try:
         directory = open_data_dir(config)
     except (CannotImport, QuotaTooSmall) as reason:
         log.error("cannot start on etcd's data directory", extra={"fields": {"reason": str(reason)}})
         return 1
     try:
-        server = await open_server(config, directory, connect)
+        tls = make_tls(config, directory.path)
+        assembly = _assembly(config, directory, tls, connect)
+        if not await rejoin.prepare(assembly, tls):
+            return 0
+        try:
+            server = await _open(config, assembly, tls)
+        except DataCorrupt as damage:
+            rejoin.member_ended(directory, damage)
+            raise
         with on_stop_signals(partial(server.end, ends_process=ends_process)):
-            try:
-                await server.start()
-                return await server.run_until_stopped()
-            finally:
-                if ends_process:
-                    server.enforce_deadline(str(sys.exception() or "removal"))
-                notify("STOPPING=1")
-                await server.stop()
+            return await server.run(directory, rejoin, ends_process=ends_process)
     except (CannotJoin, NoPeerAnswers) as reason:
         log.error("cannot join the cluster", extra={"fields": {"reason": str(reason)}})
         return 1
     except QuotaTooSmall as reason:
         log.error("cannot start on the restored data directory", extra={"fields": {"reason": str(reason)}})
         return 1
-    except DataDiffers as reason:
-        log.critical("member stopped", extra={"fields": {"reason": str(reason)}})
-        return 1
     finally:
         directory.close()
 
 
 async def open_server(config: Config, directory: DataDir, connect: Connect = open_connection) -> Server:
-    """Creates the member's files at its first start, and opens them. Raises QuotaTooSmall."""
+    """Opens a member for a caller that starts and stops it. It doesn't rejoin. Raises QuotaTooSmall, CannotJoin."""
     tls = make_tls(config, directory.path)
-    assembly = Assembly(
+    return await _open(config, _assembly(config, directory, tls, connect), tls)
+
+
+def _assembly(config: Config, directory: DataDir, tls: MemberTls, connect: Connect) -> Assembly:
+    return Assembly(
         directory,
         InitialCluster(config.name, config.initial_cluster, config.initial_cluster_token),
         tuple(map(str, config.initial_advertise_peer_urls)),
@@ -124,7 +150,14 @@ async def open_server(config: Config, directory: DataDir, connect: Connect = ope
         _replica_config(config),
         StorageConfig(segments_kept=config.max_wals, snapshots_kept=config.max_snapshots),
     )
-    await assembly.ensure_files(StateMachine(Store()).dump, joins=config.initial_cluster_state != "new")
+
+
+async def _open(config: Config, assembly: Assembly, tls: MemberTls) -> Server:
+    """Creates the member's files at its first start, and opens them. Raises QuotaTooSmall, CannotJoin."""
+    joins = config.initial_cluster_state != "new"
+    if not joins and not storage_exists(RealDisk(), assembly.directory.wal_dir):
+        await _refuse_second_cluster(assembly)
+    await assembly.ensure_files(StateMachine(Store()).dump, joins=joins)
     if config.force_new_cluster:
         files = assembly.open_files(RealDisk(), WorkerThread())
         if is_unused_restore(files):  # afterwards, it has an entry
@@ -134,6 +167,14 @@ async def open_server(config: Config, directory: DataDir, connect: Connect = ope
         return Server(config, assembly, tls, hopeful=True)
     gc.collect()  # what was loaded before the damage
     return Server(config, assembly, tls)
+
+
+async def _refuse_second_cluster(assembly: Assembly) -> None:
+    initial = assembly.initial
+    others = [url for name, urls in initial.peer_urls.items() if name != initial.name for url in urls]
+    own = Situation(initial, initial.peer_urls[initial.name], may_bootstrap=True)
+    if conflict := bootstrap_conflict(own, await survey(others, assembly.dialler, SURVEY_SECONDS)):
+        raise CannotJoin(conflict)
 
 
 def _validate_restore(files: OpenedStorage, loaded: StateMachine | None, config: Config) -> None:
@@ -158,6 +199,7 @@ def _replica_config(config: Config) -> ReplicaConfig:
         snapshot_count=config.snapshot_count,
         version=__version__,
         since=since,
+        compares_histories=True,
     )
 
 
@@ -204,6 +246,9 @@ class Server:
         self._sources.compared_at = lambda: self._initial_check.compared_at
         self._sources.hash_seconds = lambda: self._initial_check.hasher.seconds
         self.node = self.replica.node
+        began_empty = files.directory_file is not None and files.directory_file.saved.origin == Origin.FOUNDED
+        self._rejoin_api = RejoinApi(self.replica, self._dialler, config.initial_cluster_token, began_empty=began_empty)
+        self._sources.replaced_peers = lambda: self._rejoin_api.replacements.count
         self._data_dir = directory.path
         self._events = Events(self.node, self._state_machine)
         self._publication = Publication(self.node, tuple(map(str, config.advertise_client_urls)))
@@ -212,6 +257,23 @@ class Server:
         self._watching: list[asyncio.Task[None]] = []
         self._deadline: StopDeadline | None = None
         self._is_signalled = False
+
+    async def run(self, directory: DataDir, rejoin: AutoRejoin, *, ends_process: bool) -> int:
+        """Starts, serves and stops. Afterwards, `rejoin` knows whether the process goes on."""
+        self._sources.rejoins = rejoin.count
+        try:
+            await self.start()
+            return await self.run_until_stopped()
+        finally:
+            if ends_process:
+                self.enforce_deadline(str(sys.exception() or "removal"))
+            if self._is_signalled or not self._config.auto_rejoin:
+                notify("STOPPING=1")
+            await self.stop()
+            if not self._is_signalled:
+                rejoin.member_ended(directory, sys.exception(), knew_peers=len(self.node.membership.members) > 1)
+            if rejoin.is_due:
+                self._begin_stop().lift()
 
     async def start(self) -> None:
         """Takes part in the cluster, and opens the ports. Raises OSError if an address is not available."""
@@ -269,7 +331,9 @@ class Server:
 
     async def _listen(self, cluster: ClusterService) -> None:
         config = self._config
-        others = Peers(self._transport.stats, partial(peer_handler, self._transport), self._dialler.get)
+        others = Peers(
+            self._transport.stats, partial(peer_handler, self._transport), self._dialler.get, self._rejoin_api.routes
+        )
         self._ports = clients, peers, metrics = open_ports(
             config,
             cluster,

@@ -160,6 +160,14 @@ class MemberMetrics(Collector):
         )
 
     def _of_process(self) -> Iterator[Family]:
+        yield CounterMetricFamily(
+            "etcdpy_auto_rejoins", "Times that this member has rejoined with a new ID.", self._sources.rejoins
+        )
+        yield CounterMetricFamily(
+            "etcdpy_peer_replacements",
+            "Peers that this member has replaced as the leader, because they had lost their data.",
+            self._sources.replaced_peers(),
+        )
         for way, count in (("received", TRAFFIC.received_bytes), ("sent", TRAFFIC.sent_bytes)):
             yield CounterMetricFamily(f"etcd_network_client_grpc_{way}_bytes", f"Bytes of gRPC messages {way}.", count)
         yield GaugeMetricFamily(

@@ -41,6 +41,8 @@ class Sources:
         self.is_compiled = False
         self.log_bytes: Callable[[], int] = int
         self.durable_index: Callable[[], int] = int
+        self.rejoins = 0
+        self.replaced_peers: Callable[[], int] = int
         self.slow_applies: Callable[[], int] = int
         self.failed_writes: Callable[[], int] = int
         self.compared_at: Callable[[], float] = float

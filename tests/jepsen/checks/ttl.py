@@ -28,7 +28,7 @@ LOCAL: Final = frozenset({"watch", "follow", "local-read", "changes", "cached", 
 """These operations succeed without a leader, too."""
 KEY_NOT_FOUND: Final = 100
 DOWN: Final = frozenset(
-    {"kill", "io-error", "power-cut", "restart", "wiped-disk", "damaged-file", "planned-stop", "dns"}
+    {"kill", "io-error", "power-cut", "restart", "wiped-disk", "auto-rejoin", "damaged-file", "planned-stop", "dns"}
 )
 """The faults after which a member starts again."""
 

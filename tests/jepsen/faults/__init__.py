@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from tests.jepsen.fault import Fault
+from tests.jepsen.faults.auto_rejoin import AutoRejoin
 from tests.jepsen.faults.blocked_log import BlockedLog
 from tests.jepsen.faults.clock import Clock
 from tests.jepsen.faults.damaged_file import DamagedFile
@@ -44,6 +45,7 @@ _ALL: Final = (
     PlannedStop,
     Dns,
     SlowDisk,
+    AutoRejoin,
 )
 FAULTS: Final[Mapping[str, type[Fault]]] = {fault.name: fault for fault in _ALL}
 """By name, as in the history."""

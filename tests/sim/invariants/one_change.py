@@ -20,6 +20,8 @@ class OneChange:
         self._world = watch.world
         self._looked: dict[tuple[Any, int], int] = {}
         self.configurations: dict[int, ConfState] = {}
+        self._with_successors: dict[int, ConfState] = {}
+        self._last_change: dict[Any, tuple[int, int]] = {}
         self._gone: dict[int, int] = {}
 
     def after_step(self, member: Any, raft: Any) -> None:
@@ -43,7 +45,11 @@ class OneChange:
             self._world.fail("one change", f"{member} appends a change at {entry.index} while {other.index} is pending")
 
     def configured(self, member: Any, index: int, before: ConfState, after: ConfState) -> None:
-        known = self.configurations.setdefault(index, after)
+        is_second = self._last_change.get(member) == (member.life, index)  # a replacement adds its learner
+        self._last_change[member] = member.life, index
+        if is_second and before.voters != after.voters:
+            self._world.fail("one change", f"{member}: entry {index} changes the voters twice")
+        known = (self._with_successors if is_second else self.configurations).setdefault(index, after)
         if known != after:
             self._world.fail("one change", f"{member} has {after} after entry {index}, another member {known}")
         self._check_membership(member, after)

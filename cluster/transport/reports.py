@@ -1,0 +1,95 @@
+"""The peer port's `/raft/rejoin`, through which a member without usable data finds out about its cluster.
+
+GET returns the `Report` of a running or waiting member. POST asks the leader for a replacement, and returns the
+leader's report afterwards, or a refusal.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Collection
+from typing import Final, NamedTuple
+
+from cluster.members.cluster_version import FIRST, Version
+from cluster.members.json_form import for_peers, read_members
+from cluster.members.membership import Member, Membership
+from cluster.transport.dial import DialError, Dialler, describe
+from cluster.transport.handshake import IS_ETCD
+from cluster.transport.questions import ask_members, is_etcd
+
+PATH: Final = "/raft/rejoin"
+REPORT_SECONDS: Final = 3.0
+REPLACEMENT_SECONDS: Final = 20.0
+
+
+class Report(NamedTuple):
+    cluster_id: int
+    members: tuple[Member, ...] = ()
+    """Empty while the sender waits."""
+    version: Version = FIRST
+    """The sender's release, or FIRST for a release without this endpoint."""
+    token_hash: str = ""
+    is_blank: bool = False
+    """The sender is ready to bootstrap an empty cluster, and has no entries yet."""
+    is_leader: bool = False
+    gives_up: int = 0
+    """The member ID that the sender wants to have replaced."""
+    refusal: str = ""
+
+    @property
+    def membership(self) -> Membership:
+        return Membership(self.cluster_id, self.members)
+
+    def encode(self) -> bytes:
+        shown = {"members": [for_peers(member) for member in self.members], "version": str(self.version)}
+        return json.dumps(self._asdict() | shown).encode()
+
+
+def decode(body: bytes | bytearray) -> Report:
+    """Raises DialError. Ignores the fields of later releases."""
+    try:
+        fields = json.loads(body)
+        fields |= {"members": tuple(read_members(fields["members"])), "version": Version.parse(fields["version"])}
+        report = Report(*(fields[name] for name in Report._fields))
+        strings = [one for member in report.members for one in (member.name, *member.peer_urls, *member.client_urls)]
+        if list(map(type, report)) == list(map(type, Report(0))) and set(map(type, strings)) <= {str}:
+            return report
+    except (ValueError, TypeError, KeyError, AttributeError, RecursionError, OverflowError):
+        pass
+    raise DialError("the response is not a member's report")
+
+
+async def survey(urls: Collection[str], dialler: Dialler, seconds: float = REPORT_SECONDS) -> dict[str, Report | str]:
+    """Ask all URLs concurrently. Returns the report of each, or the reason for its failure."""
+
+    async def attempt(url: str) -> tuple[str, Report | str]:
+        try:
+            async with asyncio.timeout(seconds):
+                return url, await _fetch(url, dialler)
+        except (DialError, TimeoutError) as error:
+            return url, describe(error)
+
+    return dict(await asyncio.gather(*map(attempt, urls)))
+
+
+async def _fetch(url: str, dialler: Dialler) -> Report:
+    try:
+        return decode((await dialler.get(url, PATH)).body)
+    except DialError as error:
+        if error.status != 404:
+            raise
+    if await is_etcd(url, dialler):
+        raise DialError(IS_ETCD)
+    known = await ask_members([url], dialler)
+    is_blank = not any(member.has_started for member in known.members)
+    return Report(known.cluster_id, tuple(known.members), is_blank=is_blank)
+
+
+async def request_replacement(url: str, dialler: Dialler, member_id: int, *, may_keep_id: bool) -> Report:
+    """Call `Replacements.request` on the leader at `url`. A failed request is reported as a refusal."""
+    try:
+        async with asyncio.timeout(REPLACEMENT_SECONDS):
+            return decode((await dialler.post(url, f"{PATH}?member={member_id:x}&keep={may_keep_id:d}")).body)
+    except (DialError, TimeoutError) as error:
+        return Report(0, refusal=describe(error))

@@ -1,0 +1,1 @@
+"""`--auto-rejoin`: a member with empty, damaged or outdated files has itself replaced."""

@@ -1,0 +1,211 @@
+"""Real members with `--auto-rejoin` replace themselves, and nobody else."""
+
+from __future__ import annotations
+
+import json
+import random
+import shutil
+import time
+from contextlib import closing
+from http.client import HTTPConnection
+
+import pytest
+
+from tests.faults.test_lost_data import wipe
+from tests.support.cluster import Cluster, eventually, wait_until_joined
+
+FLAGS = ["--auto-rejoin"]
+
+
+@pytest.fixture
+def cluster():
+    with Cluster(flags=FLAGS) as three:
+        assert three.leader.put("/key", value="1").status == 201
+        yield three
+
+
+def own_id(member):
+    return member.ask("/v2/stats/self")["id"]
+
+
+def ids(member):
+    return {each["id"] for each in member.ask("/v2/members")["members"]}
+
+
+def damage(member):
+    member.stop()
+    for file in member.data_dir.glob("member/snap/0*.snap"):
+        file.write_bytes(b"damaged")
+
+
+def wait_for_log(member, words):
+    eventually(lambda: words in member.log_text, f"{words!r} in the log of {member.name}")
+
+
+def check_replaced(cluster, member, old_id):
+    eventually(lambda: (member.ask("/v2/stats/self") or {"id": old_id})["id"] != old_id, "a new ID")
+    wait_until_joined(member)
+    for each in (member, *cluster.members):
+        each.wait_until_healthy()
+    assert member.get("/key", quorum="true").node["value"] == "1"
+    assert ids(member) == set(map(own_id, cluster.members))
+
+
+def test_an_emptied_leader_rejoins_with_tls_and_authentication():
+    with Cluster(flags=FLAGS, tls=True) as cluster, cluster.client_v3() as etcd:
+        etcd.put("key", "1")
+        etcd.call("Auth.UserAdd", name="root", password="secret")
+        etcd.call("Auth.RoleAdd", name="root")
+        etcd.call("Auth.UserGrantRole", user="root", role="root")
+        member = cluster.leader
+        etcd.call("Auth.AuthEnable")
+        wipe(member)
+        member.start()
+        wait_until_joined(member)
+        next(each for each in cluster.members if each is not member).stop()
+        with cluster.client_v3(username="root", password="secret") as root:
+            root.put("other", "needs the new member's vote")
+            assert root.count("key") == 1
+        assert not list(member.data_dir.glob("member.aside*"))
+
+
+def test_a_stale_copy_rejoins_also_if_its_id_was_replaced_long_ago(cluster, tmp_path):
+    member = cluster.followers[0]
+    member.stop()
+    shutil.copytree(member.data_dir, tmp_path / "copy")
+    member.start()
+    member.wait_until_healthy()
+    for count in (1, 2):
+        old_id = own_id(member)
+        assert member.put("/later", value="1").status in (200, 201)
+        eventually(lambda: member.log_text.rpartition("member started")[2].count("peer connected") >= 2, "both peers")
+        wipe(member)
+        shutil.copytree(tmp_path / "copy", member.data_dir)
+        member.start()
+        eventually(lambda count=count: member.log_text.count("this member was replaced") == count, "the replacement")
+        check_replaced(cluster, member, old_id)
+        assert list(member.data_dir.glob("member.aside-*/wal/*.wal"))
+        assert b"etcdpy_auto_rejoins_total 1" in member.request("GET", "/metrics").body
+
+
+def test_a_member_whose_directory_is_deleted_while_it_runs_rejoins(cluster):
+    member = cluster.followers[0]
+    old_id = own_id(member)
+    member.pause()
+    shutil.rmtree(member.data_dir)
+    member.resume()
+    check_replaced(cluster, member, old_id)
+    assert member.stop() == 0
+
+
+def test_without_a_quorum_it_waits_and_keeps_its_files(cluster):
+    _, b, c = cluster.members
+    old_id = own_id(c)
+    b.stop()
+    damage(c)
+    c.start()
+    wait_for_log(c, "have no quorum")
+    assert [c.request("GET", path).status for path in ("/livez", "/readyz", "/v2/keys/key")] == [200, 503, 503]
+    assert c.stop() == 0
+    assert not list(c.data_dir.glob("member.aside*"))
+    c.start()
+    b.start()
+    check_replaced(cluster, c, old_id)
+
+
+def test_two_emptied_members_bootstrap_only_with_the_third(cluster):
+    a, b, c = cluster.members
+    a.kill()
+    for member in (b, c):
+        wipe(member)
+    for member in (b, c):
+        member.start()
+    wait_for_log(b, "needs all members present and blank")
+    a.start()
+    wait_for_log(b, "--force-new-cluster")
+    assert not list(cluster.directory.glob(f"{b.name}/member/wal/*"))
+    wipe(a)
+    a.start()
+    for member in cluster.members:
+        member.wait_until_healthy()
+    assert b.get("/key", quorum="true").status == 404
+
+
+def test_a_member_that_an_operator_removed_stays_out(cluster):
+    member, leader = cluster.followers[0], cluster.leader
+    assert leader.request("DELETE", f"/v2/members/{own_id(member)}").status == 204
+    assert member.wait() == 0
+    wipe(member)
+    member.start()
+    assert member.wait() == 1
+    assert "member add" in member.log_text.splitlines()[-1]
+    assert len(ids(leader)) == 2
+
+
+def test_a_request_evicts_neither_a_running_nor_a_stopped_member(cluster):
+    member = cluster.followers[0]
+    before, member_id = ids(member), own_id(member)
+
+    def refusal():
+        with closing(HTTPConnection(cluster.leader.peer_url.removeprefix("http://"))) as connection:
+            connection.request("POST", f"/raft/rejoin?member={member_id}&keep=0")
+            return json.load(connection.getresponse())["refusal"]
+
+    assert "still alive" in refusal()
+    member.kill()
+    eventually(lambda: "cannot verify" in refusal(), "the failed call back")
+    assert ids(cluster.leader) == before
+
+
+def test_the_emptied_founder_of_a_grown_cluster_rejoins(cluster):
+    """Its flags list no peer."""
+    member = cluster.members[0]
+    old_id = own_id(member)
+    wipe(member)
+    member.command.append(f"--initial-cluster={member.name}={member.peer_url}")
+    member.start()
+    check_replaced(cluster, member, old_id)
+
+
+def test_the_only_member_exits_with_advice_if_it_is_damaged():
+    with Cluster(1, flags=FLAGS) as cluster:
+        [member] = cluster.members
+        damage(member)
+        member.start()
+        assert member.wait() == 1
+        assert "snapshot restore" in member.log_text.splitlines()[-1]
+
+
+def test_a_dying_disk_neither_loops_nor_fills_up(cluster):
+    member = cluster.members[0]
+    for _ in range(3):
+        old_id = own_id(member)
+        damage(member)
+        member.start()
+        check_replaced(cluster, member, old_id)
+    old_id = own_id(member)
+    damage(member)
+    member.start()
+    wait_for_log(member, "which is the limit")
+    assert old_id in ids(cluster.leader)
+    assert len(list(member.data_dir.glob("member.aside-*/wal"))) == 2
+    for copy in member.data_dir.glob("member.aside-auto-*"):
+        shutil.rmtree(copy)
+    check_replaced(cluster, member, old_id)
+
+
+@pytest.mark.long
+def test_crashes_and_further_wipes_at_any_time_do_not_stop_a_replacement(cluster):
+    draw, member = random.Random(1), cluster.members[0]
+    for _ in range(10):
+        old_id = own_id(member)
+        wipe(member)
+        member.start()
+        for _ in range(3):
+            time.sleep(draw.uniform(0, 1))  # the moment of the fault
+            victim = draw.choice([member, member, cluster.members[1]])
+            victim.kill()
+            if victim is member and draw.random() < 0.5:
+                shutil.rmtree(member.data_dir, ignore_errors=True)
+            victim.start()
+        check_replaced(cluster, member, old_id)
