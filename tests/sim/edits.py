@@ -671,7 +671,6 @@ EDITS = [
         "cluster.envelopes:Envelopes.deliver",
         "self._clock.set_by_leader(message.stamp_ns, message.term)",
         "pass",
-        seeds=300,
     ),
     Edit(
         "the_time_of_voters_is_ignored",

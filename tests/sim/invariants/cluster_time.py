@@ -29,6 +29,7 @@ class ClusterTime:
         self._now: dict[Any, tuple[int, int]] = {}
         self._stamps: dict[int, int] = {}
         self._latest = 0, 0
+        self._told: dict[tuple[Any, int], int] = {}
 
     def stamped(self, member: Any, stamp_ns: int) -> None:
         if not self._leads(member):
@@ -66,7 +67,13 @@ class ClusterTime:
             self._ahead, self._at = earliest_ns - self._world.now, self._world.now
             self._watch.time_lost_at = self._world.now
 
+    def stepped(self, member: Any, raft: Any, message: Any) -> None:
+        if message.stamp_ns and (message.sender, message.term) == (raft.lead, raft.term):
+            self._told[member, member.life] = message.term
+
     def ticked(self, member: Any, raft: Any) -> None:
+        if member.cluster_clock.reading.heard_term < self._told.get((member, member.life), 0):
+            self._world.fail("cluster time", f"{member} has not adopted the time that its leader sent")
         if raft.role != LEADER:
             return
         term, before = self._now.get(member, (0, 0))
