@@ -214,6 +214,8 @@ class Applier:
         if entry.term != self._stamped_term:
             self._stamped_term = entry.term
             self._version.term_starts.add_time(entry.index, entry.term, prefix_of(entry.data))
+            if time_known := getattr(self._state_machine, "cluster_time_known", None):
+                time_known(self.stamp_ns)
         decoded = _decode_proposal(entry.data) if self._begun is None else self._begun
         kind, proposal_id, body = decoded
         position = Position(entry.index, entry.term, self.stamp_ns, self._version.current)

@@ -70,6 +70,8 @@ class StateMachine(Protocol):
     - `is_quick(command) -> bool` tells the applier that it need not look at the clock after this command.
     - `term_began(version)` is called at the first entry of each leader, and when the cluster's version rises. It gets
       that version, and may change the state.
+    - `cluster_time_known(now_ns)` is called before the log's first entry with a timestamp. Later calls differ between
+      members, so only that first call may change the state.
     - `version_restored(version)` gets the version in a snapshot, before `load`.
     - `freeze() -> FrozenState` must be quick. With it, a snapshot needs neither a child process nor a pause.
     - `load_first_state(pieces)` is like `load`, for founders that may begin with different states (`first_state`).

@@ -20,7 +20,7 @@ from etcdpy.server.etcd_files.directory.files import Layout, is_etcds
 from etcdpy.server.etcd_files.snapshot.file import Progress
 from etcdpy.server.member.commands import since
 from etcdpy.server.member.state_machine import StateMachine
-from etcdpy.server.v2.store.store import RESTORED_INDEX_STEP, Store
+from etcdpy.server.v2.store.store import Store
 from raft.messages import Entry
 
 DAMAGE_LINES: Final = 20
@@ -50,7 +50,7 @@ def load_directory(
         raise InvalidSnapshot(str(error)) from None
     for line in (*_damage(found), *_content(found, replayed, machine), *_loss(found, source)):
         tell(line)
-    machine.begin_again(replayed.applier.stamp_ns, max(bump_revision, RESTORED_INDEX_STEP))
+    machine.begin_again(replayed.applier.stamp_ns, bump_revision)
     return machine
 
 

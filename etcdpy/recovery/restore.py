@@ -58,7 +58,7 @@ def restore(
     progress: Progress = no_progress,
     tell: Callable[[str], object] = lambda line: None,
 ) -> int:
-    """Returns the v3 revision of the new cluster. Empty directories may exist, and `wal_dir` may be in `data_dir`.
+    """Returns the provisional v3 revision. Empty directories may exist, and `wal_dir` may be in `data_dir`.
     Without `verifies`, the wrong checksums of a file are ignored, the damaged parts of a directory are left out, and an
     archive's base may be that of a member that differed.
     `tell` gets lines for the user. Raises CannotRestore, InvalidSnapshot, OSError and the storage's errors, and then

@@ -17,8 +17,9 @@ from etcdpy.server.etcd_files.snapshot import reading, summary
 from etcdpy.server.etcd_files.snapshot.file import Progress, SnapshotFile
 from etcdpy.server.etcd_files.snapshot.versions import store_revision
 from etcdpy.server.member.state_machine import StateMachine, summarize
+from etcdpy.server.revision_jump import plan_jump
 from etcdpy.server.snapshot_rows import collector_off
-from etcdpy.server.v2.store.store import RESTORED_INDEX_STEP, Store
+from etcdpy.server.v2.store.store import Store
 
 _OWN_BEGINNING: Final = b"etcdpy "
 _COMPRESSED: Final = (b"\x1f\x8b", b"PK\x03\x04", b"\x28\xb5\x2f\xfd", b"\xfd7zXZ")
@@ -114,9 +115,16 @@ def _converted(file: SnapshotFile, machine: StateMachine) -> tuple[int, Iterator
     revision = store_revision(file)
     if revision == 1:  # v3 may be unused, and then the dump has another form
         reading.load(file, machine.v2, machine.v3)
+        _begin_v2_jump(machine)
         return revision, machine.dump()
     reading.load_without_store(file, machine.v2, machine.v3)
+    _begin_v2_jump(machine)
     return revision, machine.dump_with_store(reading.store_pieces(file))
+
+
+def _begin_v2_jump(machine: StateMachine) -> None:
+    """For a file in etcd's format, whose v3 revision changes only as with etcdutl."""
+    machine.v2.store.begin_jump(plan_jump(machine.v2.store.index))
 
 
 def load_for_new_cluster(
@@ -129,13 +137,14 @@ def load_for_new_cluster(
         if is_from_etcd(path):
             with path.open("rb") as file:
                 reading.load(_opened(file, verifies, progress), machine.v2, machine.v3)
+            _begin_v2_jump(machine)
             if bump_revision:
                 machine.v3.store.begin_again(bump_revision)
         else:
             reader = SnapshotReader(ReadOnlyDisk(), str(path), verifies=verifies)
             _, saved_ns, *_ = unpack_value(reader.header)
             machine.load(reported(reader.pieces(), "Reading", path.stat().st_size, progress))
-            machine.begin_again(saved_ns, max(bump_revision, RESTORED_INDEX_STEP))
+            machine.begin_again(saved_ns, bump_revision)
     return machine
 
 

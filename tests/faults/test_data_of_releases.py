@@ -11,7 +11,8 @@ import pytest
 from cluster.storage.disk import RealDisk
 from cluster.storage.snapshot_format import SnapshotReader
 from etcdpy.server.member.state_machine import StateMachine
-from etcdpy.server.v2.store.store import RESTORED_INDEX_STEP, Store
+from etcdpy.server.revision_jump import FIXED_STEP
+from etcdpy.server.v2.store.store import Store
 from tests.faults.make_v3_data import V3, history, state
 from tests.faults.test_data_dirs import extract
 from tests.support.cluster import Cluster, Member, eventually
@@ -73,7 +74,7 @@ def test_the_backup_opens_whole_and_gets_a_new_secret(member: Member, release: R
     assert etcdctl(f"snapshot restore {backup} {place} --initial-cluster {member.name}={member.peer_url}").code == 0
     v3 = start(member, release.token)
     assert state(member) == release.state
-    assert v3("kv/put", key="new")["header"] > len(release.history) + RESTORED_INDEX_STEP
+    assert v3("kv/put", key="new")["header"] > len(release.history) + FIXED_STEP
     saved = tmp_path / "new.snap"
     assert etcdctl(f"--endpoints {member.endpoint} --username root:secret snapshot save {saved}").code == 0
     assert (len(secret_of(backup)), secret_of(saved)) == (32 * release.has_secret_in_backups, b"")

@@ -21,7 +21,7 @@ from etcdpy.recovery.archive.recovery import load_archive
 from etcdpy.recovery.history_choice import THE_END, HistoryNeeded, Until
 from etcdpy.recovery.moments import parse
 from etcdpy.recovery.snapshot_file import InvalidSnapshot, no_progress
-from etcdpy.server.v2.store.store import RESTORED_INDEX_STEP
+from etcdpy.server.revision_jump import FIXED_STEP
 from tests.etcdpy.recovery.test_archive import _quick_collections  # noqa: F401  # a fixture
 from tests.faults.make_archive import record
 from tests.faults.test_data_dirs import extract
@@ -59,7 +59,7 @@ def restore(folder, until):
     keys = {record.key.decode(): record.value.decode() for record in machine.v3.store.keys.living.values()}
     if machine.v2.store.count_below("/"):
         keys |= {node.key: node.value for node in machine.v2.store.get("/", False, False, 0).node.nodes or ()}
-    return machine.v3.store.revision % RESTORED_INDEX_STEP, keys, "\n".join(lines)
+    return machine.v3.store.revision % FIXED_STEP, keys, "\n".join(lines)
 
 
 def states_at(states, time):

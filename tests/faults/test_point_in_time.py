@@ -10,6 +10,7 @@ import shutil
 import signal
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from urllib.request import urlopen
 
@@ -21,7 +22,7 @@ from cluster.state_machine import Position
 from cluster.storage.disk import RealDisk
 from cluster.storage.snapshot_format import SnapshotReader, encoded
 from etcdpy.recovery.archive.folder import Survey
-from etcdpy.recovery.archive.recovery import Until, play
+from etcdpy.recovery.archive.recovery import Until, load_archive, play
 from etcdpy.recovery.archive.segments import records
 from etcdpy.recovery.moments import SECOND, now, parse, show
 from etcdpy.recovery.snapshot_file import no_progress
@@ -116,7 +117,8 @@ def test_a_deleted_prefix_comes_back_after_a_failover_and_the_loss_of_all_disks(
         cluster.start()
         with cluster.client_v3() as restored:
             after = restored.get_prefix("")
-        assert (after, after.revision) == (before, before.revision + 10**9)
+        assert after == before
+        assert after.revision > before.revision + 10**9
         assert leader.get("/of-v2").node["value"] == "4"
         assert 500 < int(Api(leader).do("lease/timetolive", ID=after[-1].lease)["TTL"]) <= 600
 
@@ -361,11 +363,10 @@ def test_histories_with_equal_ids_indexes_and_terms_stay_apart(cluster, follow, 
     highest = put(cluster, b"restored")
     follow.catch_up()
     assert (len(follow.spans), keys(follow.folder, revision=highest)) == (3, [b"new", b"restored"])
-    words = f"--until={show(old)}", f"--data-dir={tmp_path}/again"
-    assert ctl("snapshot", "restore", follow.folder, *words).returncode == 0
-    [snapshot] = (tmp_path / "again").rglob("*.snap")
-    status = json.loads(ctl("snapshot", "status", snapshot, "-w", "json").stdout)
-    assert min(status["revision"], status["v3Revision"]) > highest + 10**8
+    for now_ns in (time.time_ns(), 0):  # even with a wrong clock, because the archive knows the highest revision
+        again = load_archive(follow.folder, Until(time=old), bump_revision=0, progress=no_progress, tell=str)
+        again.cluster_time_known(now_ns)
+        assert min(again.v2.store.index, again.v3.store.revision) > highest
 
 
 def test_a_forced_new_cluster_is_another_history_although_the_old_one_reached_its_index_and_term(tmp_path):

@@ -8,6 +8,7 @@ import json
 import re
 import shutil
 import subprocess
+import sys
 import threading
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -19,7 +20,7 @@ from urllib.request import Request, urlopen
 import pytest
 
 from etcdpy import __version__
-from tests.support.cluster import Cluster, Member, eventually
+from tests.support.cluster import Cluster, Member, clean_environment, eventually
 from tests.support.v3 import Refused, call
 
 ROOT = Path(__file__).parents[2]
@@ -155,6 +156,47 @@ def test_a_rolling_upgrade_with_a_way_back_until_all_members_are_upgraded(
     cluster.start()
     assert has_cluster_version(first, __version__)
     check_writes(cluster)
+
+
+@pytest.mark.parametrize("release", list(COMMITS)[-1:])
+def test_a_backup_from_before_the_upgrade_rolls_it_back(cluster: Cluster, previous: Path, release: str) -> None:
+    def start_all(checkout: Path, version: str) -> None:
+        for member in cluster.members:
+            use(member, checkout)
+        cluster.start()
+        for member in cluster.members:
+            eventually(partial(has_cluster_version, member, version), f"cluster version {version}")
+
+    def old_ctl(*words: object) -> None:
+        command = [sys.executable, "-m", "etcdpy.cli", *map(str, words)]
+        subprocess.run(command, cwd=previous, env=clean_environment(), check=True)
+
+    def put(value: str) -> tuple[int, int]:
+        revision = call(first, "kv/put", {"key": "a", "value": value})["header"]["revision"]
+        return first.put("/a", value=value).node["modifiedIndex"], int(revision)
+
+    first, backup = cluster.members[0], cluster.directory / "backup.db"
+    start_all(previous, release)
+    put("before")
+    old_ctl("--endpoints", first.endpoint, "snapshot", "save", backup)
+    for member in cluster.members:
+        member.kill()
+    start_all(ROOT, __version__)
+    index, revision = put("after")
+    for member in cluster.members:
+        member.kill()
+        shutil.rmtree(member.data_dir)
+        flags = [flag for flag in member.command if flag.startswith(("--name", "--data-dir", "--initial-cluster="))]
+        old_ctl("snapshot", "restore", backup, *flags)
+    start_all(previous, release)
+    assert first.get("/a").node["value"] == call(first, "kv/range", {"key": "a"})["kvs"][0]["value"] == "before"
+    assert first.get("/a", wait="true", waitIndex=str(index + 1)).json["errorCode"] == 401
+    assert put("rolled back")[1] > revision
+
+    for member in cluster.members:
+        member.kill()
+    start_all(ROOT, __version__)
+    assert put("upgraded again")[1] == 10**9 + 4, "the log of an older release's restore replays to the same revisions"
 
 
 def test_a_member_of_the_previous_release_joins_by_a_snapshot_of_this_one(cluster: Cluster, previous: Path) -> None:

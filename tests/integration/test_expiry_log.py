@@ -10,6 +10,7 @@ import pytest
 from etcdpy.server.member.expiry_log import MAX_LINES, ExpiryLog
 from etcdpy.server.process.limited_warnings import REPEAT_SECONDS
 from etcdpy.server.process.logs import JsonFormatter, TextFormatter
+from etcdpy.server.revision_jump import plan_jump
 from etcdpy.server.v3.commands import LeaseExpire, LeaseGrant, LeaseRenew, LeaseRevoke, LeaseTime, Put
 from etcdpy.server.v3.state_machine import COUNTS_TIME_SINCE, VersionedStateMachine
 from tests.support import in_process
@@ -85,7 +86,7 @@ def test_elections_and_outages_are_no_renewals(logged):
 def test_a_restored_lease_counts_the_time_before_its_backup(logged):
     machine = Machine()
     machine.at(100, LeaseGrant(1, 10))
-    machine.state.begin_again(104 * SECOND, 0)
+    machine.state.begin_again(104 * SECOND, plan_jump(machine.state.store.revision))
     machine.at(5000, LeaseRenew([]))
     machine.expire(5006, 1)
     assert logged()[0]["since_renewal"] == "10.000s"

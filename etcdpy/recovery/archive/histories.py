@@ -16,7 +16,7 @@ from typing import Final
 from cluster.committed_log import Cursor
 from cluster.storage.failures import DataCorrupt
 from etcdpy.recovery.archive.timeline import Mark, Segment, Timeline
-from etcdpy.server.v2.store.store import RESTORED_INDEX_STEP
+from etcdpy.server.revision_jump import FIXED_STEP
 
 STAMP_STEP_BACK_NS: Final = 10**9
 """The first entry of a term has the time of the previous leader, whose clock may have been a little ahead."""
@@ -52,7 +52,7 @@ def _continues(older: Timeline, newer: Timeline) -> bool:
     if older.label.history:
         has_diverged = any(header.terms.rules_out(*last.cursor[1:]) for header in newer.headers.values())
         return older.label.history == newer.label.history and not has_diverged
-    return 0 <= first.revision - last.revision < RESTORED_INDEX_STEP // 2  # a restore makes the revision jump
+    return 0 <= first.revision - last.revision < FIXED_STEP // 2  # a restore makes the revision jump
 
 
 def _contradiction(timeline: Timeline) -> tuple[Mark, Mark] | None:

@@ -146,6 +146,9 @@ class Playback:
     def membership_changed(self, position: Position) -> None:
         self.machine.membership_changed(position)
 
+    def cluster_time_known(self, now_ns: int) -> None:
+        self.machine.cluster_time_known(now_ns)
+
     def term_began(self, version: Version) -> None:
         self.machine.term_began(version)
 

@@ -23,7 +23,6 @@ from etcdpy.recovery.moments import SECOND, show
 from etcdpy.recovery.snapshot_file import InvalidSnapshot
 from etcdpy.server.etcd_files.snapshot.file import Progress
 from etcdpy.server.member.state_machine import StateMachine
-from etcdpy.server.v2.store.store import RESTORED_INDEX_STEP
 
 
 def load_archive(
@@ -60,11 +59,8 @@ def load_archive(
         f"Used the state of {show(playback.time)}: {len(keys.living)} v3 keys at revision {keys.revision},"
         f" and v2 index {machine.v2.store.index}."
     )
-    # Clients may have seen the revisions of an earlier restore. Whole steps keep this equal for copies of other ages.
-    ahead = max(span.last_revision for one in survey.all_timelines for span in one.spans) - keys.revision
-    skipped = round(ahead / RESTORED_INDEX_STEP) * RESTORED_INDEX_STEP
-    machine.v2.store.index += skipped
-    machine.begin_again(playback.stamp_ns, max(bump_revision, skipped + RESTORED_INDEX_STEP))
+    highest = max(span.last_revision for one in survey.all_timelines for span in one.spans)
+    machine.begin_again(playback.stamp_ns, bump_revision, highest)
     return machine
 
 

@@ -19,11 +19,12 @@ from cluster.members.cluster_version import Version
 from cluster.state_machine import Position, UnknownCommand
 from etcdpy.server.member.commands import Stores, expected_seconds, is_quick, named
 from etcdpy.server.member.data_hash import DataHash
+from etcdpy.server.revision_jump import CLOCK_RANGE, FIXED_STEP, Jump, complete_jump, plan_jump
 from etcdpy.server.snapshot_rows import SnapshotFormatError, collector_off
 from etcdpy.server.v2 import quota as v2_quota
 from etcdpy.server.v2.state_machine import EtcdStateMachine
 from etcdpy.server.v2.store import snapshot
-from etcdpy.server.v2.store.store import RESTORED_INDEX_STEP, Store
+from etcdpy.server.v2.store.store import Store
 from etcdpy.server.v3.commands import FIRST_OP, Op
 from etcdpy.server.v3.errors import ONLY_V2_ROOT, RequestError
 from etcdpy.server.v3.state_machine import VersionedStateMachine, needs_space
@@ -164,11 +165,25 @@ class StateMachine:
             self.v2.load(reader.rest())
             self.v3.clear()
 
-    def begin_again(self, saved_ns: int, step: int = RESTORED_INDEX_STEP) -> None:
-        """Prepares the state of a backup for a new cluster. `saved_ns` is the time of the backup, and the revision
-        of v3 rises by `step`."""
-        self.v2.store.begin_again(saved_ns)
-        self.v3.begin_again(saved_ns, step)
+    def begin_again(self, saved_ns: int, bump: int = 0, highest_revision: int = 0) -> None:
+        """Prepares the state of a backup from the time `saved_ns` for a new cluster. The v3 revision rises by at least
+        `bump`. Clients are known to have seen `highest_revision`, perhaps after an earlier restore."""
+        index, revision = self.v2.store.index, self.v3.store.revision
+        # Whole steps give the same result for copies of an archive that end at different times.
+        skipped = v2_skipped = round(max(highest_revision - revision, 0) / FIXED_STEP) * FIXED_STEP
+        if skipped and highest_revision >= CLOCK_RANGE:  # that restore gave both counters the same value
+            v2_skipped = max(revision + skipped - index, 0)
+        self.v2.store.stop_ttls(saved_ns)
+        self.v2.store.begin_jump(plan_jump(index, v2_skipped))
+        self.v3.begin_again(saved_ns, plan_jump(revision, skipped, bump))
+
+    def cluster_time_known(self, now_ns: int) -> None:
+        """Completes the jump of a restored state."""
+        v2, v3 = self.v2.store, self.v3
+        if v2.fallback_index:
+            v2.jump_to(complete_jump(Jump(v2.index, v2.fallback_index), now_ns))
+        if v3.fallback_revision:
+            v3.jump_to(complete_jump(Jump(v3.store.revision, v3.fallback_revision), now_ns))
 
 
 class FrozenState:

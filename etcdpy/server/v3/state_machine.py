@@ -14,6 +14,7 @@ import msgpack
 
 from cluster.members.cluster_version import Version
 from etcdpy.server.histogram import RANGE_BUCKETS, Histogram
+from etcdpy.server.revision_jump import Jump
 from etcdpy.server.v3.auth.model import AuthState
 from etcdpy.server.v3.commands import Alarm, AlarmKind, AuthChange, Caller, DeleteRange, Op, PermissionKind, Put, Txn
 from etcdpy.server.v3.errors import CORRUPT, EMPTY_USER, NO_SPACE, RequestError
@@ -77,6 +78,7 @@ class VersionedStateMachine:
         self.auth = AuthState()
         self.alarms: set[tuple[int, int]] = set()
         self.is_stopped = False
+        self.fallback_revision = 0  # not 0 while the jump of a restore is incomplete (`revision_jump.py`)
         self.on_expiry: Callable[[Lease, int], None] = lambda lease, now_ns: None
         self.applied = {int(op): Histogram(RANGE_BUCKETS) for op in Op}
         self.refused = {int(op): Histogram(RANGE_BUCKETS) for op in Op}
@@ -218,15 +220,20 @@ class VersionedStateMachine:
             self.store.restore(Keyspace())
             self.auth.restore(AuthState().as_value())
             self.alarms = set()
-            self.is_stopped = False
+            self.is_stopped, self.fallback_revision = False, 0
 
-    def begin_again(self, saved_ns: int, step: int) -> None:
+    def begin_again(self, saved_ns: int, jump: Jump) -> None:
         """Prepares the state of a backup for a new cluster. `saved_ns` is the time of the backup, and the revision
-        rises by `step`, also in an unused store: clients may have used it after the backup."""
-        self.store.begin_again(step)
+        jumps, also in an unused store: clients may have used it after the backup."""
+        self.store.begin_again(jump.provisional - self.store.revision)
+        self.fallback_revision = jump.fallback
         self.store.keys.leases.shift(0 if self.is_stopped else -saved_ns)
         self.is_stopped = True
         self.auth.restore(self.auth.without_secret().as_value())
+
+    def jump_to(self, revision: int) -> None:
+        self.fallback_revision = 0
+        self.store.jump_to(revision)
 
     def dump(self) -> Iterator[bytes]:
         yield self._packed(self.auth)
@@ -236,13 +243,16 @@ class VersionedStateMachine:
         yield self._packed(self.auth.without_secret())
 
     def _packed(self, auth: AuthState) -> bytes:
-        value = auth.as_value(), sorted(self.alarms), self.is_stopped
+        value: list[Any] = [auth.as_value(), sorted(self.alarms), self.is_stopped]
+        if self.fallback_revision:
+            value.append(self.fallback_revision)
         packed: bytes = msgpack.packb(value, unicode_errors="surrogateescape")
         return packed
 
     def load(self, pieces: Iterable[bytes | memoryview]) -> None:
         value = msgpack.unpackb(b"".join(pieces), unicode_errors="surrogateescape", use_list=False)
-        auth, alarms, self.is_stopped = value
+        auth, alarms, self.is_stopped = value[:3]
+        self.fallback_revision = value[3] if len(value) > 3 else 0
         self.alarms = set(alarms)
         self.auth.restore(auth)
 

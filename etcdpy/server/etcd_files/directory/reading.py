@@ -17,6 +17,7 @@ from etcdpy.server.etcd_files.directory.v3_writes import apply_writes
 from etcdpy.server.etcd_files.directory.wal import Log, Snapshot
 from etcdpy.server.etcd_files.snapshot import buckets, reading
 from etcdpy.server.etcd_files.snapshot.file import Progress, SnapshotFile
+from etcdpy.server.revision_jump import FIXED_STEP
 from etcdpy.server.v2.state_machine import EtcdStateMachine
 from etcdpy.server.v3.state_machine import VersionedStateMachine
 
@@ -83,6 +84,7 @@ def load(
         if history is None and file.has_hash:  # a saved snapshot; once etcd runs on it, the hash is outdated
             file.verify_hash()
         reading.load(file, v2, v3)
+        v2.store.jump_to(v2.store.index + FIXED_STEP)
         applied, has_old_v2 = _applied_index(file), file.has_old_v2
         is_of_3_5 = any(name in _SINCE_3_5 for name, _ in file.items(buckets.META))
     if history is not None:

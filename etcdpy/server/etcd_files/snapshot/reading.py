@@ -18,7 +18,7 @@ from etcdpy.server.v3.store import snapshot
 
 def load(file: SnapshotFile, v2: EtcdStateMachine, v3: VersionedStateMachine) -> None:
     """Fills two new state machines. TTLs and leases stop until the new cluster's first command. The v3 revision is
-    that of the file, and the v2 index rises. Raises ValueError and OSError."""
+    that of the file, and the caller must raise the v2 index. Raises ValueError and OSError."""
     v3.store.restore(snapshot.load(store_pieces(file)))
     load_without_store(file, v2, v3)
     v3.is_stopped = not v3.is_empty
@@ -44,7 +44,7 @@ def _load_v2(file: SnapshotFile, v2: EtcdStateMachine) -> None:
         values = (value for _, value in file.items(buckets.V2))
         saved_ns = _number(next(values, b""), "the time in the v2 bucket")
         v2.load(values)
-    v2.store.begin_again(saved_ns)
+    v2.store.stop_ttls(saved_ns)
 
 
 def _load_auth(file: SnapshotFile, auth: AuthState) -> None:

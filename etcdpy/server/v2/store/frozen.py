@@ -30,12 +30,14 @@ class FrozenTree:
         index: int,
         counters: dict[str, int],
         stopped_ns: int | None,
+        fallback_index: int,
         slots: list[Slot],
         on_closed: Callable[[FrozenTree], object],
     ) -> None:
         self.index = index
         self.counters = counters
         self.stopped_ns = stopped_ns
+        self.fallback_index = fallback_index
         self.slots = slots
         self._root = root
         self._on_closed = on_closed

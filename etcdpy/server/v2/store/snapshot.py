@@ -15,7 +15,8 @@ event are `NodeView`s without `nodes`. `auth` has the users and roles, which thi
 stores give equal bytes.
 
 Until a restored backup gets its first command, its header also has `stopped`, the time at which the TTLs have stopped,
-and the version is 3, so that older programs don't ignore it.
+and the version is 3, so that older programs don't ignore it. Likewise, it has `fallback` and version 4 until the jump
+of the index is complete (`etcdpy/server/revision_jump.py`).
 
 The snapshot file has checksums, so this module checks only for other versions and for incomplete data.
 """
@@ -47,7 +48,8 @@ from etcdpy.server.v2.store.ttl_heap import Deadline
 FORMAT: Final = "etcdpy store"
 VERSION: Final = 2
 VERSION_WITH_STOPPED_TTLS: Final = 3
-READABLE_VERSIONS: Final = (1, VERSION, VERSION_WITH_STOPPED_TTLS)
+VERSION_WITH_JUMP: Final = 4
+READABLE_VERSIONS: Final = (1, VERSION, VERSION_WITH_STOPPED_TTLS, VERSION_WITH_JUMP)
 
 
 def dump(store: Store, auth: Any = None) -> Iterator[bytes]:
@@ -80,6 +82,7 @@ def load(store: Store, pieces: Iterable[bytes | memoryview], restore_auth: Calla
         loaded.slots,
         header["counters"],
         header.get("stopped"),
+        header.get("fallback", 0),
     )
     return header.get("auth")
 
@@ -106,6 +109,8 @@ def _values(tree: FrozenTree, auth: Any) -> Iterator[Any]:
     header = {"format": FORMAT, "version": VERSION, "index": tree.index, "counters": tree.counters}
     if tree.stopped_ns is not None:
         header |= {"version": VERSION_WITH_STOPPED_TTLS, "stopped": tree.stopped_ns}
+    if tree.fallback_index:
+        header |= {"version": VERSION_WITH_JUMP, "fallback": tree.fallback_index}
     yield {**header, "auth": auth}
     yield "nodes"
     deadlines: list[Deadline] = []

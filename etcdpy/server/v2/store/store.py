@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from etcdpy.server.revision_jump import Jump
 from etcdpy.server.v2.errors import (
     COMPARE_FAILED,
     DIRECTORY_NOT_EMPTY,
@@ -50,9 +51,6 @@ DEADLINE_BYTES: Final = 180
 # must use the same number, because otherwise the log would give them different states.
 EXPIRED_AT_ONCE: Final = 2000
 
-# A restore adds this to the index. It is more than the number of changes that a cluster can make after a backup.
-RESTORED_INDEX_STEP: Final = 1_000_000_000
-
 # 2000-01-01T00:00:00Z. As in etcd, a new node with an earlier expiration never expires. Only a TTL that overflows gives
 # such an expiration.
 _MIN_EXPIRATION_NS: Final = 946_684_800 * 1_000_000_000
@@ -78,6 +76,7 @@ class Store:
         self.deadlines = TtlHeap(self._is_live)
         self.stats = StoreStats()
         self.stopped_ns: int | None = None  # the time at which all TTLs have stopped, in a restored backup
+        self.fallback_index = 0  # not 0 while the jump of a restore is incomplete (`revision_jump.py`)
         self.before_entry_changes: Callable[[Directory, str], None] | None = None  # for repack.py
         self._quirks = quirks
         self._listings: list[Listing] = []
@@ -255,7 +254,15 @@ class Store:
     def freeze(self) -> FrozenTree:
         """The present state. The caller must close it."""
         slots = list(self.history.slots())
-        frozen = FrozenTree(self.root, self.index, self.stats.replicated(), self.stopped_ns, slots, self._frozen.remove)
+        frozen = FrozenTree(
+            self.root,
+            self.index,
+            self.stats.replicated(),
+            self.stopped_ns,
+            self.fallback_index,
+            slots,
+            self._frozen.remove,
+        )
         self._frozen.append(frozen)
         return frozen
 
@@ -269,6 +276,7 @@ class Store:
         slots: Iterable[Slot],
         counters: dict[str, int],
         stopped_ns: int | None,
+        fallback_index: int = 0,
     ) -> None:
         """Replaces the whole state. Watchers get the events that they missed, or are closed if the history lacks
         them."""
@@ -279,19 +287,23 @@ class Store:
         self.deadlines.load(deadlines)
         self.history.load(slots, index)
         self.stats.counters.update(counters)
-        self.stopped_ns = stopped_ns
+        self.stopped_ns, self.fallback_index = stopped_ns, fallback_index
         self.hub.catch_up(self.history, previous_index)
 
     # Backups
 
-    def begin_again(self, saved_ns: int) -> None:
-        """Prepares the state of a backup for a new cluster. `saved_ns` is the time of the backup.
+    def begin_jump(self, jump: Jump) -> None:
+        self.jump_to(jump.provisional)
+        self.fallback_index = jump.fallback
 
-        Clients have seen changes that were made later, so the index rises above theirs, and the history is empty. TTLs
-        stop until the new cluster calls `continue_ttls`.
-        """
-        self.index += RESTORED_INDEX_STEP
-        self.history.load((), self.index)
+    def jump_to(self, index: int) -> None:
+        """Raises the index, and clears the history. Watches that wait for a skipped index end."""
+        previous_index, self.index, self.fallback_index = self.index, index, 0
+        self.history.load((), index)
+        self.hub.catch_up(self.history, previous_index)
+
+    def stop_ttls(self, saved_ns: int) -> None:
+        """Stops the TTLs at the time of a backup, until the new cluster calls `continue_ttls`."""
         if self.stopped_ns is None:  # without TTLs, backups of equal data give equal states, whatever their times
             self.stopped_ns = 0 if self.next_deadline_ns() is None else saved_ns
 

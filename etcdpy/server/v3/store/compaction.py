@@ -62,6 +62,11 @@ def leave_only_living(keys: Keyspace, revision: int) -> None:
         record.previous = None
     keys.deleted, keys.milestones = SortedRecords(), Milestones()
     keys.bytes = keys.living_bytes
+    skip_to(keys, revision)
+
+
+def skip_to(keys: Keyspace, revision: int) -> None:
+    """Like `leave_only_living`, in constant time, for a store without old versions."""
     keys.history, keys.uncut = History(revision), iter(())
     keys.revision, keys.next_revision = revision, revision + 1
     keys.compacted = keys.cut = revision

@@ -51,7 +51,8 @@ class FrozenKeys:
             for found in slices.records(keys, b"\0", OPEN_END, self.first):
                 self.kept += found
                 yield None
-        self.at_first += keys.history.at(self.first)
+        if self.first >= keys.history.first:  # otherwise a restore's jump has left this revision, which had no changes
+            self.at_first += keys.history.at(self.first)
         for revision in range(self.first + 1, self.revision + 1):
             self.later += keys.history.at(revision)
             if revision % slices.SLICE_KEYS == 0:

@@ -217,6 +217,12 @@ class Store:
         """Prepares the state of a backup for a new cluster: the revision rises by `step`, and only living keys stay."""
         compaction.leave_only_living(self.keys, self.keys.revision + step)
 
+    def jump_to(self, revision: int) -> None:
+        """Raises the revision again, with no write since `begin_again`. Watches of skipped revisions are compacted."""
+        previous = self.keys.revision
+        compaction.skip_to(self.keys, revision)
+        self.watches.catch_up(previous, self.keys)
+
     def _commit(self) -> None:
         slot = self.keys.commit()
         if slot is not None and self.watches.count:

@@ -10,10 +10,11 @@ import pytest
 from cluster.members.cluster_version import Version
 from cluster.state_machine import Position, UnknownCommand
 from etcdpy.server.member.state_machine import SEVERAL, StateMachine, summarize
+from etcdpy.server.revision_jump import FIXED_STEP
 from etcdpy.server.snapshot_rows import SnapshotFormatError
 from etcdpy.server.v2.commands import Set
 from etcdpy.server.v2.state_machine import EtcdStateMachine
-from etcdpy.server.v2.store.store import RESTORED_INDEX_STEP, Store
+from etcdpy.server.v2.store.store import Store
 from etcdpy.server.v3.commands import Alarm, LeaseGrant, LeaseRenew, LeaseTime, Put, Range, UserAdd
 from etcdpy.server.v3.errors import RequestError
 
@@ -109,8 +110,8 @@ def test_a_restored_backup_has_higher_revisions_and_the_time_that_leases_had_lef
     [lease] = machine.v3.store.keys.leases
     apply(machine, LeaseRenew([8]), now=later)
     assert lease.remaining_seconds(later) == 40
-    assert machine.v3.store.revision == 3 + RESTORED_INDEX_STEP
-    assert apply(machine, Put(b"c"), now=later)[0].revision == 4 + RESTORED_INDEX_STEP
+    assert machine.v3.store.revision == 3 + FIXED_STEP
+    assert apply(machine, Put(b"c"), now=later)[0].revision == 4 + FIXED_STEP
 
 
 def test_a_change_of_the_members_uses_an_index_of_v2() -> None:
@@ -122,8 +123,8 @@ def test_a_change_of_the_members_uses_an_index_of_v2() -> None:
 def test_a_restored_backup_raises_the_index_of_v2_and_the_revision_of_an_unused_v3() -> None:
     machine = machine_with(V2)
     machine.begin_again(NOW)
-    assert machine.v2.store.index > RESTORED_INDEX_STEP
-    assert apply(loaded(saved(machine)), Put(b"a"))[0].revision > RESTORED_INDEX_STEP
+    assert machine.v2.store.index > FIXED_STEP
+    assert apply(loaded(saved(machine)), Put(b"a"))[0].revision > FIXED_STEP
 
 
 def test_a_summary_reads_a_snapshot_of_v2_to_its_end() -> None:

@@ -65,6 +65,6 @@ def test_a_proposal_without_a_result_is_repeated() -> None:
 
 def test_the_ttls_of_a_restored_backup_continue_without_a_write() -> None:
     node, store, expiry = due()
-    store.begin_again(NOW_NS)
+    store.stop_ttls(NOW_NS)
     expiry.check()
     assert [command for command, _ in node.proposed] == [Sync()]

@@ -63,7 +63,7 @@ def test_the_ttls_of_a_restored_backup_stand_still_until_the_first_command() -> 
     node = FakeNode(store := Store())
     service, results = Service(node, store), list[Any]()
     service.write(Set("/k", "", False, 10 * SECOND, False), lambda result: None)
-    store.begin_again(node.time_ns)
+    store.stop_ttls(node.time_ns)
     node.time_ns += 100 * SECOND
     results.append(service.read_now(Get("/k", False, False, False)))
     service.write(Sync(), lambda result: None)

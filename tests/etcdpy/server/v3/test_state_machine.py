@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from etcdpy.server.revision_jump import plan_jump
 from etcdpy.server.v3.commands import (
     Alarm,
     AlarmKind,
@@ -143,7 +144,7 @@ def test_a_snapshot_replaces_the_users_and_the_alarms() -> None:
 def test_the_time_of_leases_goes_on_once_after_a_backup_of_a_restored_backup() -> None:
     machine = machine_with()
     for saved_ns in (NOW + 20 * SECOND, NOW + 50 * SECOND):
-        machine.begin_again(saved_ns, 100)
+        machine.begin_again(saved_ns, plan_jump(machine.store.revision))
     for _ in range(2):
         machine.apply_one(Put(b"a"), 2 * NOW)
     assert [lease.remaining_seconds(2 * NOW) for lease in machine.store.keys.leases] == [40, 40]

@@ -21,7 +21,8 @@ from etcdpy.server.etcd_files.bbolt.reader import Database
 from etcdpy.server.etcd_files.snapshot import buckets
 from etcdpy.server.etcd_files.snapshot.writing import encoded_from
 from etcdpy.server.member.state_machine import StateMachine
-from etcdpy.server.v2.store.store import RESTORED_INDEX_STEP, Store
+from etcdpy.server.revision_jump import FIXED_STEP
+from etcdpy.server.v2.store.store import Store
 from etcdpy.server.v3 import commands as v3
 from etcdpy.server.v3.auth.model import User
 from tests.support import forking
@@ -107,7 +108,7 @@ def test_v2_comes_back_with_a_higher_index_and_its_ttls(file):
     restored.v2.apply([], Position(1, 1, NOW + 3600 * SECOND))
     nodes = restored.v2.store.root.children
     assert (nodes["large"].value, nodes["short"].expiration_ns) == ("x" * 200_000, NOW + 3660 * SECOND)
-    assert restored.v2.store.index == machine.v2.store.index + RESTORED_INDEX_STEP
+    assert restored.v2.store.index == machine.v2.store.index + FIXED_STEP
     assert read_status(file).keys == 2
 
 

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 import msgpack
 import pytest
 
+from etcdpy.server.revision_jump import plan_jump
 from etcdpy.server.snapshot_rows import PIECE_BYTES, SnapshotFormatError, unpacked
 from etcdpy.server.v2.errors import EtcdError
 from etcdpy.server.v2.store import snapshot
@@ -126,7 +127,7 @@ def test_an_incomplete_snapshot_raises_and_changes_nothing() -> None:
 @pytest.mark.parametrize(
     ("header", "complaint"),
     [
-        ({"format": "etcdpy store", "version": 4}, "version 4, but only 3 is supported"),
+        ({"format": "etcdpy store", "version": 5}, "version 5, but only 4 is supported"),
         ({"format": "another", "version": 1}, "not a store snapshot"),
         (["nodes", []], "not a store snapshot"),
     ],
@@ -175,9 +176,9 @@ def test_ttls_of_a_backup_stop_until_the_new_cluster_begins() -> None:
     store.set("/d/in it", "", False, None, False, NOW)
     store.set("/endless", "", False, 2**63 - 1 - NOW, False, NOW)
     restored = copied(store)
-    restored.begin_again(NOW + 2 * SECOND)
+    restored.stop_ttls(NOW + 2 * SECOND)
     again = copied(restored)
-    again.begin_again(NOW + 50 * SECOND)  # a backup of a backup that was never used
+    again.stop_ttls(NOW + 50 * SECOND)  # a backup of a backup that was never used
     assert (again.stopped_ns, copied(again).stopped_ns) == (NOW + 2 * SECOND, NOW + 2 * SECOND)
     much_later = NOW + 10_000 * SECOND
     restored.continue_ttls(much_later)
@@ -194,7 +195,7 @@ def test_only_a_snapshot_with_stopped_ttls_has_a_version_that_older_programs_ref
     store = Store()
     assert next(unpacked(snapshot.dump(store)))["version"] == 2
     store.set("/a", "", False, SECOND, False, NOW)
-    store.begin_again(NOW)
+    store.stop_ttls(NOW)
     assert next(unpacked(snapshot.dump(store)))["version"] == 3
 
 
@@ -202,7 +203,7 @@ def test_a_backup_continues_far_above_the_indexes_that_clients_have_seen() -> No
     store = busy_store(50)
     last = store.index
     restored = copied(store)
-    restored.begin_again(NOW)
+    restored.begin_jump(plan_jump(last))
     assert restored.index == last + 1_000_000_000
     assert list(restored.history.slots()) == []
     with pytest.raises(EtcdError, match="event in requested index is outdated"):

@@ -16,6 +16,7 @@ from etcdpy.server.http.request import Request
 from etcdpy.server.http.responses import Response
 from etcdpy.server.http.wire import Framing
 from etcdpy.server.quota import Quota
+from etcdpy.server.revision_jump import plan_jump
 from etcdpy.server.v2.store.store import Store
 from etcdpy.server.v3.commands import Put
 from etcdpy.server.v3.v3_api import V3Api
@@ -188,7 +189,7 @@ def test_renewals_wait_for_a_client_that_does_not_read_their_answers() -> None:
 def test_the_leases_of_a_restored_backup_keep_their_time_until_the_first_command() -> None:
     async def scenario(api: Api) -> None:
         await result(api, "lease/grant", {"TTL": 60, "ID": 7})
-        api.node.state.v3.begin_again(api.node.time_ns + 20 * SECOND, 100)
+        api.node.state.v3.begin_again(api.node.time_ns + 20 * SECOND, plan_jump(1))
         assert (await result(api, "lease/timetolive", {"ID": 7}))["TTL"] == "40"
 
     run(scenario)

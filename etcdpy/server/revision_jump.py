@@ -1,0 +1,53 @@
+"""Chooses the v3 revision and the v2 index at which a restored cluster starts.
+
+Clients have seen revisions that the backup lacks. If the restored cluster issued them again, a resumed watch would
+silently skip events. A fixed jump protects only the first restore: a second restore lands on the same numbers. No file
+records how often a backup was restored, so only a clock can order restores. But members are restored separately and
+must agree, so the restore can't read a clock either.
+
+The jump therefore has two stages. The restore stores a `Jump`, which depends only on the backup and the flags. The new
+cluster's first log entry with a timestamp completes it: each counter rises to `clock_revision`, which grows faster than
+a cluster can write. For example, two clusters restored 3 s apart start 300,000 revisions apart, whatever their backups.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+FIXED_STEP: Final = 1_000_000_000
+"""More changes than a cluster makes after a backup."""
+
+# Members replay logs with these two numbers, so they must never change. Revisions stay below 10**14, up to which Lua
+# prints numbers exactly, until 2056. They stay below JavaScript's 2**53 for any 64-bit time.
+_EPOCH_NS: Final = 1_735_689_600 * 10**9  # 2025-01-01T00:00:00Z
+_NS_PER_REVISION: Final = 10_000
+
+CLOCK_RANGE: Final = 10**12
+"""Higher revisions are presumed to come from the clock of an earlier restore."""
+
+
+class Jump(NamedTuple):
+    """A counter's value is `provisional` until the cluster knows the time, and `fallback` if the clock is no help."""
+
+    provisional: int
+    fallback: int
+
+
+def plan_jump(saved: int, skipped: int = 0, bump: int = 0) -> Jump:
+    """Plan the jump from a backup's value. Clients are known to have seen `skipped` more, rounded to whole steps."""
+    fallback = saved + max(bump, skipped + FIXED_STEP)
+    if fallback < CLOCK_RANGE:
+        return Jump(fallback, fallback)
+    # A whole step would overtake the clock by hours, and all restores in those hours would use the same fallback.
+    return Jump(saved + max(1, bump, skipped - FIXED_STEP), fallback)
+
+
+def clock_revision(now_ns: int) -> int:
+    return (now_ns - _EPOCH_NS) // _NS_PER_REVISION
+
+
+def complete_jump(jump: Jump, now_ns: int) -> int:
+    """Return the counter's final value."""
+    if clock_revision(now_ns) > jump.provisional:
+        return clock_revision(now_ns)
+    return max(jump.provisional, jump.fallback)
