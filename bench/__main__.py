@@ -195,6 +195,7 @@ def _write(result: Result, name: str) -> None:
     _say(f"wrote {path}.json and .md")
     try:
         plots.draw(result, path.with_suffix(".svg"))
+        plots.draw_slow_disk(result, path.with_suffix(".slow-disk.svg"))
     except ImportError:
         _say("no plots: matplotlib is missing (pip install matplotlib)")
 

@@ -41,6 +41,8 @@ class Load(NamedTuple):
     p50_ms: float
     p99_ms: float
     max_ms: float
+    buckets: Sequence[dict[str, float]] = ()
+    """The calls and latencies of each interval, from `clientload -bucket`."""
 
     @property
     def rate(self) -> float:

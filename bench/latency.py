@@ -38,10 +38,8 @@ class Stream(NamedTuple):
 
 
 # Neither rate divides the other. Otherwise, all reads would meet the same phase of a put.
-_SMALL = (
-    Stream("put", Kind("put", "put", callers=256), 200),
-    Stream("read", Kind("linearizable read", "range", callers=128, keys=10), 73),
-)
+PUTS = Stream("put", Kind("put", "put", callers=256), 200)
+_SMALL = (PUTS, Stream("read", Kind("linearizable read", "range", callers=128, keys=10), 73))
 _LARGE = (Stream("large", Kind("16 clients put 50 KB", "put", callers=16, value_bytes=50_000), 0),)
 
 
@@ -76,6 +74,18 @@ SCENARIOS = {
     "slow-follower": Scenario("slow follower disk", ZONE_MS, (FAST_MS, SLOW_MS, FAST_MS), (_FOLLOWER, _FOLLOWER_LARGE)),
     "all-slow": Scenario("all disks slow", ZONE_MS, (SLOW_MS, SLOW_MS, SLOW_MS), (_LEADER, _LEADER_LARGE)),
 }
+_FOR_BOTH_APIS = (*SCENARIOS, *STALLS, FAILOVER)
+
+TIMELINE = "timeline"
+"""The scenario for the chart: the leader's disk is fast, slow and fast again, for one phase each."""
+PHASE_SECONDS, BUCKET_MS = 4, 250
+TIMELINE_SECONDS = 3 * PHASE_SECONDS
+BUCKET_STARTS_MS = range(0, TIMELINE_SECONDS * 1000, BUCKET_MS)
+
+
+def bucket_figure(api: str, start_ms: int, statistic: str) -> str:
+    """Return the name of the timeline's `p50` or `max` in one time bucket."""
+    return f"latency.{api}.{TIMELINE}.{start_ms}.{statistic}.ms"
 
 
 def figure(api: str, scenario: str, step: Step, stream: Stream) -> str:
@@ -84,18 +94,15 @@ def figure(api: str, scenario: str, step: Step, stream: Stream) -> str:
 
 
 def measure(
-    api: str, product: Product, directory: Path, scale: Scale, names: Sequence[str] = (*SCENARIOS, *STALLS, FAILOVER)
+    api: str, product: Product, directory: Path, scale: Scale, names: Sequence[str] = _FOR_BOTH_APIS
 ) -> Figures:
     """Run the named scenarios. If some fail, run the others before raising BenchError."""
     healthy: dict[tuple[Step, Stream], Load] = {}
     failures = []
     for name in names:
         try:
-            if name == FAILOVER:
-                yield f"latency.{api}.failover.s", _failover_seconds(api, product, directory / name)
-                continue
-            if name in STALLS:
-                yield f"latency.{api}.{name}.max.ms", _longest_wait_ms(api, product, directory / name, STALLS[name])
+            if name not in SCENARIOS:
+                yield from _measure_fault(api, product, directory / name, name)
                 continue
             for step, stream, load in _run_scenario(api, product, directory / name, SCENARIOS[name], scale.seconds / 2):
                 prefix = figure(api, name, step, stream)
@@ -114,7 +121,17 @@ def measure(
 
 
 V3_PART, V2_PART = "latency-v3", "latency-v2"
-PARTS = {V3_PART: partial(measure, "v3"), V2_PART: partial(measure, "v2")}
+PARTS = {V3_PART: partial(measure, "v3", names=(*_FOR_BOTH_APIS, TIMELINE)), V2_PART: partial(measure, "v2")}
+
+
+def _measure_fault(api: str, product: Product, directory: Path, name: str) -> Figures:
+    """Run a scenario in which a disk or a member fails during the measurement."""
+    if name == FAILOVER:
+        yield f"latency.{api}.failover.s", _failover_seconds(api, product, directory)
+    elif name == TIMELINE:
+        yield from _bucket_figures(api, _run_timeline(api, product, directory))
+    else:
+        yield f"latency.{api}.{name}.max.ms", _longest_wait_ms(api, product, directory, STALLS[name])
 
 
 def _run_scenario(
@@ -136,6 +153,30 @@ def _run_scenario(
                 raise BenchError("the leader changed during the load")
             for stream, load in zip(step.streams, loads, strict=True):
                 yield step, stream, load
+
+
+def _run_timeline(api: str, product: Product, directory: Path) -> Load:
+    """Send puts to the leader while its disk slows down and recovers."""
+    with slow_hosts.run(product, directory, ZONE_MS) as (cluster, disks), ThreadPoolExecutor() as threads:
+        for disk in disks:
+            disk.set_delay(FAST_MS)
+        number = _leader_first(cluster)[0]
+        leader, kind = cluster.members[number], _in_api(api, PUTS.kind)
+        with prepared([leader], kind, duration=f"{TIMELINE_SECONDS}s", rate=PUTS.rate, bucket=f"{BUCKET_MS}ms") as run:
+            running = threads.submit(run)
+            for delay in (SLOW_MS, FAST_MS):
+                time.sleep(PHASE_SECONDS)
+                disks[number].set_delay(delay)
+            load = running.result()
+        if not leader.is_leader():
+            raise BenchError("the leader changed during the load")
+        return load
+
+
+def _bucket_figures(api: str, load: Load) -> Figures:
+    for start_ms, bucket in zip(BUCKET_STARTS_MS, load.buckets, strict=True):
+        for statistic in ("p50", "max"):
+            yield bucket_figure(api, start_ms, statistic), bucket[f"{statistic}_ms"]
 
 
 def _longest_wait_ms(api: str, product: Product, directory: Path, position: int) -> float:

@@ -8,6 +8,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -41,6 +42,7 @@ var (
 	calls       = flag.Int("calls", 0, "how many calls to make at least")
 	pause       = flag.Duration("pause", 0, "how long a caller waits after each call")
 	rate        = flag.Int("rate", 0, "calls per second, of all callers together; 0 is a closed loop")
+	bucket      = flag.Duration("bucket", 0, "also report the latencies of the calls that were due in each such interval")
 	keys        = flag.Int("keys", 1000, "the number of keys")
 	valueBytes  = flag.Int("value-bytes", 100, "the size of a value")
 	caFile      = flag.String("ca", "", "the authority of the members' certificates; switches TLS on")
@@ -106,16 +108,40 @@ func prepare(chosen work) []call {
 	return prepared
 }
 
-func measure(prepared []call) map[string]float64 {
+// A sample is one call. `due` counts from the start of the load.
+type sample struct{ due, latency time.Duration }
+
+func summarize(samples []sample) map[string]any {
+	slices.SortFunc(samples, func(a, b sample) int { return cmp.Compare(a.latency, b.latency) })
+	quantile := func(part float64) float64 { return samples[int(part*float64(len(samples)-1))].latency.Seconds() * 1000 }
+	return map[string]any{"calls": len(samples), "p50_ms": quantile(0.5), "p99_ms": quantile(0.99), "max_ms": quantile(1)}
+}
+
+func summarizeBuckets(samples []sample) []map[string]any {
+	groups := map[int][]sample{}
+	for _, one := range samples {
+		number := int(one.due / *bucket)
+		groups[number] = append(groups[number], one)
+	}
+	summaries := make([]map[string]any, len(groups))
+	for number := range summaries {
+		require(len(groups[number]) > 0, fmt.Sprintf("-bucket=%v is too short: an interval contains no call", *bucket))
+		summaries[number] = summarize(groups[number])
+	}
+	return summaries
+}
+
+func measure(prepared []call) map[string]any {
 	var started atomic.Int64
-	begun, ofCallers := time.Now(), make([][]time.Duration, len(prepared))
+	begun, ofCallers := time.Now(), make([][]sample, len(prepared))
 	inParallel(len(prepared), func(caller int) {
 		for {
 			since, number := time.Now(), int(started.Add(1))
 			if *rate > 0 { // a call that finds no free caller counts from its planned time
 				since = begun.Add(time.Duration(number) * time.Second / time.Duration(*rate))
 			}
-			if since.Sub(begun) >= *duration && number > max(*calls, 1) {
+			due := since.Sub(begun)
+			if due >= *duration && number > max(*calls, 1) {
 				return
 			}
 			if early := time.Until(since); early > 0 {
@@ -125,17 +151,17 @@ func measure(prepared []call) map[string]float64 {
 			ctx, cancel := context.WithTimeout(context.Background(), callDeadline)
 			prepared[caller](ctx, number)
 			cancel()
-			ofCallers[caller] = append(ofCallers[caller], time.Since(since))
+			ofCallers[caller] = append(ofCallers[caller], sample{due, time.Since(since)})
 			time.Sleep(*pause)
 		}
 	})
-	seconds, latencies := time.Since(begun).Seconds(), slices.Concat(ofCallers...)
-	slices.Sort(latencies)
-	quantile := func(part float64) float64 { return latencies[int(part*float64(len(latencies)-1))].Seconds() * 1000 }
-	return map[string]float64{
-		"calls": float64(len(latencies)), "seconds": seconds,
-		"p50_ms": quantile(0.5), "p99_ms": quantile(0.99), "max_ms": quantile(1),
+	seconds, samples := time.Since(begun).Seconds(), slices.Concat(ofCallers...)
+	result := summarize(samples)
+	result["seconds"] = seconds
+	if *bucket > 0 {
+		result["buckets"] = summarizeBuckets(samples)
 	}
+	return result
 }
 
 func main() {

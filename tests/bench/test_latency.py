@@ -28,6 +28,8 @@ def broken(monkeypatch):
     monkeypatch.setattr(latency, "_run_scenario", run_scenario)
     monkeypatch.setattr(latency, "_failover_seconds", lambda *_: 5)
     monkeypatch.setattr(latency, "_longest_wait_ms", lambda *_: 20)
+    buckets = [{"p50_ms": number, "max_ms": 2 * number} for number in range(48)]
+    monkeypatch.setattr(latency, "_run_timeline", lambda *_: Load(2400, 12, 24, 90, 94, buckets))
     return names
 
 
@@ -35,6 +37,13 @@ def test_each_row_gets_a_figure(broken, tmp_path):
     found = {name: value for part in latency.PARTS.values() for name, value in part(None, tmp_path, QUICK)}
     assert {row.figure for row in table(QUICK) if row.figure.startswith("latency.")} <= found.keys()
     assert found["latency.v2.slow-follower.follower.put.slowdown.part"] == 80 / 3
+
+
+def test_the_timeline_is_recorded_for_each_bucket_but_adds_no_rows(broken, tmp_path):
+    found = dict(latency.PARTS["latency-v3"](None, tmp_path, QUICK))
+    assert found["latency.v3.timeline.4000.p50.ms"] == 16
+    assert found["latency.v3.timeline.11750.max.ms"] == 94
+    assert not any("timeline" in row.figure for row in table(QUICK))
 
 
 def test_a_failed_scenario_is_reported_and_the_others_still_run(broken, tmp_path):
