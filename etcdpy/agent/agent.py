@@ -13,13 +13,14 @@ from typing import Any, Final, TypeAlias
 from cryptography import x509
 
 from etcdpy import __version__
-from etcdpy.agent import addresses, presence, starting
+from etcdpy.agent import addresses, epochs, presence, starting
 from etcdpy.agent.applications.files import AppFiles
 from etcdpy.agent.applications.issuer import UPGRADE_FIRST
+from etcdpy.agent.backup.supervisor import BackupSupervisor
 from etcdpy.agent.directory import Directory, Role, State, replace_file
 from etcdpy.agent.docker import containers
 from etcdpy.agent.docker.dns import DockerDns
-from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
+from etcdpy.agent.errors import AgentError, Duplicate, Removed, Superseded, Unreachable
 from etcdpy.agent.health import Health
 from etcdpy.agent.problems import Problem, best_effort
 from etcdpy.agent.protocol import calls, commands, messages, versions, wire
@@ -85,6 +86,9 @@ async def run_agent(
             directory.save(state)
             directory.drop_credentials()
             raise Restart from None
+        except Superseded as news:
+            epochs.rejoin(directory, state, news)
+            raise Restart from None
 
 
 async def leave_while_stopped(directory: Directory, *, force: bool) -> str:
@@ -95,6 +99,7 @@ async def leave_while_stopped(directory: Directory, *, force: bool) -> str:
     if not state.role.is_in_cluster:
         directory.clear()
         return f"{directory.path} belongs to no cluster now."
+    epochs.finish_entering(directory, state)
     if not addresses.is_own(state.local):
         await starting.refuse_copy(directory, state)
     if state.role.has_member:
@@ -120,6 +125,7 @@ class Agent:
         observer = dns.show if dns else None
         self._registrar = containers.registrar_of(self._serving_store.v2, state, options.network or "", observer)
         self._apps = AppFiles(directory, self._ask_issuer)
+        self._backup = BackupSupervisor(directory, state, options.backup_dir) if options.backup_dir else None
         self._routines: list[asyncio.Task[None]] = []
         self._control = wire.Server(partial(dispatch, self._command_routes()))
         self._one_command = asyncio.Lock()
@@ -212,6 +218,7 @@ class Agent:
             ),
             Metric("etcdpy_agent_stale", "1 while DNS serves stale entries.", bool(self._staleness)),
             *self._registrar.metrics(),
+            *(self._backup.progress.metrics() if self._backup else ()),
         ]
 
     def _start_member(self) -> None:
@@ -225,6 +232,8 @@ class Agent:
         self._routines = [*map(self._tasks.start, (*routines, self._maintain_apps()))]
         if self._member:  # a few hosts are enough
             self._routines.append(self._tasks.start(Sweeper(self._store.v2, SERVICES).run()))
+        if self._backup:
+            self._routines.append(self._tasks.start(self._backup.run()))
 
     async def _read_from_quorum(self) -> None:
         """Tries what readiness stands for. Raises TimeoutError, the only error that the image's health check knows."""
@@ -332,6 +341,7 @@ class Agent:
             "dns": self._dns.problem if self._dns else "",
             "subnet": self._dns.network.subnet if self._dns else "",
             "compiled": member.supervisor.is_compiled if member else None,
+            "backup": self._backup.report() if self._backup else None,
             "problems": self._lasting_problems(),
         }
         try:
@@ -403,7 +413,7 @@ class Agent:
         """Another agent knows whether this host was removed, and where the members are if all have changed."""
         try:
             known = await self._claim_address()
-        except (Removed, Duplicate):
+        except (Removed, Duplicate, Superseded):
             raise
         except AgentError as error:
             if not self._state.others:

@@ -15,6 +15,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field
+from datetime import UTC, datetime
 from enum import StrEnum
 from pathlib import Path
 
@@ -25,7 +26,7 @@ from etcdpy.base.system import sync
 
 class Role(StrEnum):
     NEW = "new"
-    """Its first `--init` or `--join` is not complete."""
+    """Its first `init`, `restore` or `--join` is not complete."""
     PLAIN = "plain"
     FOUNDER = "founder"
     """The first member, until it has run. Only this role may create a cluster, so lost data never yields a second."""
@@ -65,6 +66,12 @@ class State:
     """With `--advertise-address`, the address that the host itself has."""
     peers: dict[str, str] = field(default_factory=dict)
     """For the name or the address in each member's peer URL, the id of its host."""
+    epoch: int = 0
+    """Identifies the latest `agent restore`, or is 0. See `epochs.py`."""
+    is_entering_epoch: bool = False
+    """Whether `data` may still belong to the previous epoch."""
+    superseded: list[str] = field(default_factory=list)
+    """The ids of the server hosts that may not know of this epoch yet."""
 
     @property
     def local(self) -> str:
@@ -101,6 +108,7 @@ class Directory:
         self.apps = path / "apps"
         self.data = path / "data"
         self.removed_data = path / "data.removed"
+        self.restoring = path / ".agent-restore"
         self.pki = path / "pki"
         self.authority = PairFiles.of(self.pki / "ca.pem")
         self.client = PairFiles.of(self.pki / "client.pem")
@@ -162,7 +170,7 @@ class Directory:
             raise AgentError(f"every user can write to {self.path}, and so replace its keys. Choose a new --dir")
 
     def _is_empty(self) -> bool:
-        return {path.name for path in self.path.iterdir()} <= {"lost+found", self.starter.name}
+        return {path.name for path in self.path.iterdir()} <= {"lost+found", self.starter.name, self.restoring.name}
 
     def save(self, state: State) -> None:
         if self._is_empty():
@@ -180,6 +188,22 @@ class Directory:
     @property
     def has_data(self) -> bool:
         return any(self.data.glob("member/wal/*.wal"))
+
+    def set_data_aside(self) -> Path | None:
+        """Rename `data`, if it exists, and return its new path. The agent never deletes that."""
+        if not os.path.lexists(self.data):
+            return None
+        aside = self.data.rename(self.path / f"data.before-restore-{datetime.now(UTC):%Y%m%dT%H%M%S.%fZ}")
+        _sync_folder(self.path)
+        return aside
+
+    def install_data(self, restored: Path) -> None:
+        restored.rename(self.data)
+        _sync_folder(self.path)
+
+    def drop_restoring(self) -> None:
+        if os.path.lexists(self.restoring):
+            _delete(self.restoring)
 
     def drop_member(self) -> None:
         """Deletes what only a host with a member may have. The data is moved, in case the removal was a mistake."""
@@ -207,12 +231,13 @@ class Directory:
                 folder.rmdir()
 
     def clear(self) -> None:
-        """Deletes all that the agent has written, except `starter`. A rename gives up the role, because the disk may be
-        full, and the cluster has already revoked this host's certificate."""
+        """Deletes all that the agent has written, except `starter` and data that was set aside. A rename gives up
+        the role, because the disk may be full, and the cluster has already revoked this host's certificate."""
         with self._saving_cache, suppress(FileNotFoundError):
             self.state.rename(self._former_state)
         _sync_folder(self.path)
         self._drop_apps()
+        self.drop_restoring()
         files = (self.roster, self.asked, self.compose_names, self.registry)
         for path in (self.pki, self.data, self.removed_data, *files, *map(_staged, files), self._former_state):
             _delete(path)

@@ -23,3 +23,12 @@ class Duplicate(AgentError):
 
 class Removed(AgentError):
     """The cluster has removed this host, and has revoked its key."""
+
+
+class Superseded(AgentError):
+    """The cluster was restored on another host, so this host's member has outdated data."""
+
+    def __init__(self, epoch: int, voters: list[str]) -> None:
+        super().__init__(f"the cluster was restored from a backup, and now runs at {', '.join(voters)}")
+        self.epoch = epoch
+        self.voters = voters

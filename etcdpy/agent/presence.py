@@ -20,7 +20,7 @@ from typing import Final
 
 from etcdpy.agent.addresses import AGENT_PORT
 from etcdpy.agent.directory import Directory, State
-from etcdpy.agent.errors import REMOVED, Duplicate, Removed, Unreachable
+from etcdpy.agent.errors import REMOVED, Duplicate, Removed, Superseded, Unreachable
 from etcdpy.agent.protocol import calls, messages, versions
 from etcdpy.agent.protocol.dispatch import Request, ResponseT
 from etcdpy.agent.store import REPORT_TTL, Member, Store
@@ -51,9 +51,9 @@ def duplicate(name: str, address: str) -> Duplicate:
 async def greet(
     directory: Directory, state: State, addresses: Iterable[str], age: float = 0.0
 ) -> dict[str, messages.Greeting]:
-    """The greetings of the other agents that respond there. `age` is the time for which this one has run. Raises
-    Removed, and Duplicate if it meets an older run of itself."""
-    request = messages.Hello(state.address, age)
+    """The greetings of the other agents that respond there. `age` is the time for which this one has run. Agents of
+    an earlier epoch are left out. Raises Removed, Superseded, and Duplicate if it meets an older run of itself."""
+    request = hello_of(state, age)
     greetings = await calls.ask_all(directory, {*addresses} - {"", state.address, state.local}, request)
     own = credentials.own_id(directory)
     for greeting in greetings.values():
@@ -61,7 +61,27 @@ async def greet(
             raise Removed(REMOVED)
         if greeting.host == own and greeting.address and greeting.address != state.address and greeting.age > age:
             raise duplicate(state.name, greeting.address)
-    return {address: greeting for address, greeting in greetings.items() if greeting.host != own}
+    others = {address: greeting for address, greeting in greetings.items() if greeting.host != own}
+    return _of_latest_epoch(directory, state, others)
+
+
+def hello_of(state: State, age: float) -> messages.Hello:
+    return messages.Hello(state.address, age, state.epoch, state.voters)
+
+
+def _of_latest_epoch(
+    directory: Directory, state: State, greetings: dict[str, messages.Greeting]
+) -> dict[str, messages.Greeting]:
+    """Filter the greetings. A client host has no data, so it just follows the latest epoch that responds."""
+    if not state.role.has_member:
+        epoch = max((greeting.epoch for greeting in greetings.values()), default=0)
+    else:
+        epoch = state.epoch
+        later = [greeting for greeting in greetings.values() if greeting.epoch > epoch and greeting.voters]
+        for greeting in sorted(later, key=lambda one: one.epoch, reverse=True):
+            if greeting.host not in credentials.revoked_hosts(directory):
+                raise Superseded(greeting.epoch, greeting.voters)
+    return {address: greeting for address, greeting in greetings.items() if greeting.epoch == epoch}
 
 
 async def all_support(feature: int, directory: Directory, state: State, members: Iterable[Member]) -> bool:

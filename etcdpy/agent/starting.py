@@ -13,14 +13,16 @@ import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from etcdpy.agent import addresses, presence
+from etcdpy.agent import addresses, epochs, presence
 from etcdpy.agent.addresses import Port
+from etcdpy.agent.backup import identity
 from etcdpy.agent.directory import Directory, Role, State, replace_file
-from etcdpy.agent.errors import AgentError, Duplicate, InvalidMessage, Removed, Unreachable
+from etcdpy.agent.errors import AgentError, Duplicate, InvalidMessage, Removed, Superseded, Unreachable
 from etcdpy.agent.problems import best_effort
 from etcdpy.agent.protocol import calls, messages, versions
 from etcdpy.agent.store import Store
@@ -53,6 +55,7 @@ class Options(NamedTuple):
     """With None, the directory decides."""
     advertise_address: str | None = None
     network: str | None = None
+    backup_dir: Path | None = None
 
 
 async def start(directory: Directory, options: Options, ports_at: Callable[[str], Sequence[Port]]) -> State:
@@ -69,10 +72,29 @@ async def start(directory: Directory, options: Options, ports_at: Callable[[str]
     return state
 
 
+async def init(directory: Directory, options: Options) -> State:
+    """Create a new cluster's CA and first host. The next `run` starts its member. Raises AgentError."""
+    state = directory.load()
+    if state is not None and state.role is not Role.NEW:
+        raise AgentError(
+            f"{directory.path} is already initialized. Start it with `etcdpyctl agent run`, or discard it with"
+            " `etcdpyctl agent leave`"
+        )
+    return await _enter(directory, options._replace(init=True), lambda _: ())
+
+
+async def locate(directory: Directory, state: State | None, options: Options) -> State:
+    """Return the state with the name and the addresses that the host has now. Raises AgentError."""
+    name, local = _name(directory, state, options), await _address(state, options)
+    return _placed(replace(state or State("", ""), name=name), local, options)
+
+
 async def _enter(directory: Directory, options: Options, ports_at: Callable[[str], Sequence[Port]]) -> State:
     saved = directory.load()
     if saved is None:
         directory.refuse_foreign_files()
+    else:
+        epochs.finish_entering(directory, saved)
     state = saved if saved is not None and saved.role is not Role.NEW else None
     if state is None:
         _refuse_old_starter(directory, options)
@@ -80,12 +102,15 @@ async def _enter(directory: Directory, options: Options, ports_at: Callable[[str
     has_member = state is not None and state.role.has_member
     if token is not None and options.join is not None and not has_member:
         await _await_name(options.join)
-    name, local = _name(directory, state, options), await _address(state, options)
+    here = await locate(directory, state, options)
+    local = here.local
     needs_member = token.is_for_member if token else state is None or has_member
     addresses.require_free([*(addresses.member_ports(local) if needs_member else ()), *ports_at(local)])
-    here = _placed(replace(state or State("", ""), name=name), local, options)
     if state is not None and state.role.is_in_cluster:
-        await _claim_address(directory, state, here, options.join or "")
+        try:
+            await _claim_address(directory, state, here, options.join or "")
+        except Superseded as news:
+            return epochs.rejoin(directory, replace(here, token=token.digest if token else here.token), news)
     if token is not None and (not has_member or await _has_lost_member(directory, here, options, token)):
         return await _join(directory, here, options, token)
     if state is not None:
@@ -133,8 +158,14 @@ def _token_to_use(directory: Directory, state: State | None, options: Options) -
     if state is None:
         if token is None and not options.init:
             raise AgentError(
-                f"{directory.path} belongs to no cluster yet. Give --init on the first host, and on the others"
-                " --join HOST with --token or ETCDPY_TOKEN"
+                f"{directory.path} belongs to no cluster yet. To join one, give --join HOST with --token or"
+                " ETCDPY_TOKEN. If all server hosts are lost, run `etcdpyctl agent restore`. To create a new, empty"
+                " cluster, run `etcdpyctl agent init` once"
+            )
+        if token is None and options.backup_dir and identity.folders_in(options.backup_dir):
+            raise AgentError(
+                f"--init would create an empty cluster, but {options.backup_dir} contains the backup of an existing"
+                " one. Join that cluster, run `etcdpyctl agent restore`, or choose another --backup-dir"
             )
         return token
     is_new = token is not None and token.digest != state.token
@@ -153,7 +184,7 @@ def _token_to_use(directory: Directory, state: State | None, options: Options) -
 
 
 async def _claim_address(directory: Directory, saved: State, state: State, join: str) -> None:
-    """Raises Duplicate. The running agent claims again, and deals with all other failures."""
+    """Raises Duplicate and Superseded. The running agent claims again, and deals with all other failures."""
     if why_unusable(directory):
         return
     others = {*member_addresses(state, read_hosts(directory.roster)), *saved.voters, join}
@@ -165,7 +196,7 @@ async def _claim_address(directory: Directory, saved: State, state: State, join:
         if state.address != saved.address and not state.role.has_member and not has_arbiter:
             await refuse_copy(directory, saved)
         await presence.ask_first(directory, greetings, presence.claim_of(state, is_starting=True))
-    except Duplicate:
+    except (Duplicate, Superseded):
         raise
     except AgentError as error:
         log.debug("the address is not granted yet: %s", error)
@@ -192,7 +223,7 @@ async def _has_lost_member(directory: Directory, state: State, options: Options,
     except AgentError as error:
         log.warning("this host keeps its member, because the new token can't be used: %s", error)
         return False
-    if known.has_member:
+    if known.has_member or known.epoch < state.epoch:
         log.info("this host's member is in the cluster, so it needs no new token")
         state.token = token.digest
         return False
@@ -308,7 +339,7 @@ def _accept(directory: Directory, state: State, token: Token, granted: messages.
         write_entries(directory.roster, granted.hosts)
     role = Role.LEARNER if token.is_for_member else Role.PLAIN
     state = replace(state, role=role, voters=granted.voters, learners=granted.learners, token=token.digest)
-    state = replace(state, lost_address="", is_address_provisional=False, peers={})
+    state = replace(state, lost_address="", is_address_provisional=False, peers={}, epoch=granted.epoch, superseded=[])
     directory.save(state)
     return state
 

@@ -36,6 +36,8 @@ class Row(NamedTuple):
     """None without a member, or without a report of its agent."""
     version: str
     notes: list[str]
+    backup: dict[str, Any] | None = None
+    """`age_seconds` and `stalled`, if its agent reports a backup."""
 
 
 class Status(NamedTuple):
@@ -169,7 +171,25 @@ def _row(name: str, address: str, role: str, report: Mapping[str, Any] | None) -
     compiled = report.get("compiled") if role != "plain" and isinstance(report.get("compiled"), bool) else None
     notes = [f"{part}: {_printable(report[part.lower()])}" for part in ("registrar", "DNS") if report.get(part.lower())]
     notes += _reported_problems(report)
-    return Row(name, address, role, True, False, compiled, _printable(report.get("version", "")), notes)
+    backup = None
+    if isinstance(report.get("backup"), dict):
+        backup, note = _backup(report["backup"])
+        notes.append(note)
+    has_stray_member = role == "plain" and isinstance(report.get("compiled"), bool)
+    if has_stray_member:
+        notes.insert(0, "its member is not in the cluster: see its agent's log")
+    version = _printable(report.get("version", ""))
+    return Row(name, address, role, not has_stray_member, False, compiled, version, notes, backup)
+
+
+def _backup(report: Mapping[str, Any]) -> tuple[dict[str, Any], str]:
+    """Return `Row.backup`, and its note."""
+    age = report.get("age") if isinstance(report.get("age"), int) else None
+    is_stalled = bool(report.get("stalled"))
+    note = "nothing saved yet" if age is None else f"{age} s old"
+    if is_stalled:
+        note = f"STALLED, {note}: {report['stalled']}"
+    return {"age_seconds": age, "stalled": is_stalled}, f"backup: {_printable(note)}"
 
 
 def _reported_problems(report: Mapping[str, Any]) -> list[str]:

@@ -5,6 +5,7 @@ Every host can write these keys, so none of them grants anything. See DESIGN.md.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from typing import Any, Final, NamedTuple, Self
@@ -14,6 +15,7 @@ from etcdpy.agent.directory import Directory
 from etcdpy.agent.trust.credentials import peer_name
 from etcdpy.agent.trust.entries import Host
 from etcdpy.client import AsyncClient, EtcdError, KeyExists, KeyNotFound, Unavailable, UnknownOutcome, membership, v3
+from etcdpy.client.http import Request
 
 TOKENS: Final = "/_agent/tokens"
 JOINING: Final = "/_agent/joining"
@@ -87,6 +89,12 @@ class Store:
             )
             for one in listed.members
         ]
+
+    async def cluster_version(self) -> tuple[int, int]:
+        """Read the etcdpy version that all members support. Only the metrics contain it."""
+        response = await self.v2.run(self.v2.session.ask(Request("GET", "/metrics")))
+        found = re.search(r'^etcdpy_cluster_version\{version="(\d+)\.(\d+)', response.text(), re.MULTILINE)
+        return (int(found[1]), int(found[2])) if found else (0, 0)
 
     async def add_learner(self, peer_host: str) -> None:
         await self.v3.run(membership.add_learner(self.v3.session, [peer_url(peer_host)]))

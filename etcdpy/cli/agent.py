@@ -13,11 +13,12 @@ import time
 from contextlib import suppress
 from functools import partial
 from ipaddress import ip_address
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import click
 
-from etcdpy.agent.addresses import AGENT_PORT, Port, parse_address
+from etcdpy.agent.addresses import AGENT_PORT, Port
 from etcdpy.agent.agent import Restart, leave_while_stopped, run_agent
 from etcdpy.agent.directory import Directory
 from etcdpy.agent.docker import docker_advice
@@ -29,16 +30,27 @@ from etcdpy.agent.starting import Options, start
 from etcdpy.agent.status import Status, gather_facts, status_of
 from etcdpy.agent.store import Store
 from etcdpy.agent.trust.credentials import why_unusable
-from etcdpy.agent.trust.roster import parse_name
 from etcdpy.agent.trust.tokens import Token, make_token
-from etcdpy.base import extras
 from etcdpy.base.golang.duration import parse_duration
 from etcdpy.base.pki.files import read_pair
 from etcdpy.cli.agent_apps import app
-from etcdpy.cli.agent_support import columns, directory_option, exported_variables, failures, parsed, wait_until_joined
+from etcdpy.cli.agent_setup import init, restore
+from etcdpy.cli.agent_support import (
+    address_option,
+    advertise_address_option,
+    columns,
+    directory_option,
+    exported_variables,
+    failures,
+    name_option,
+    parsed,
+    require_server_extra,
+    wait_until_joined,
+)
 from etcdpy.cli.catalog import serve_catalog
 from etcdpy.cli.daemon_output import say, start_logging
 from etcdpy.cli.dns import Settings, serve_dns
+from etcdpy.cli.paths import COPY_WITH_RCLONE, local_path
 from etcdpy.cli.service.flags import read_address
 from etcdpy.cli.serving import monitored, until_stopped
 from etcdpy.client import AsyncClient
@@ -56,6 +68,8 @@ LONGEST_TTL: Final = 100 * 365 * 86_400
 
 agent = click.Group("agent")
 agent.add_command(app)
+agent.add_command(init)
+agent.add_command(restore)
 
 
 def _host_to_join(text: str) -> str:
@@ -68,6 +82,12 @@ def _host_to_join(text: str) -> str:
         return read_address(text)
     except click.BadParameter as error:
         raise ValueError(f"{error} Give it without a port or a scheme, such as 10.0.0.1") from None
+
+
+def _backup_path(text: str) -> Path:
+    if not text:
+        raise ValueError("'': expected a directory")
+    return Path(os.path.abspath(local_path(text, COPY_WITH_RCLONE).expanduser()))
 
 
 def _seconds(text: str) -> float:
@@ -114,30 +134,26 @@ def _http_address(text: str) -> Address:
 
 @agent.command(context_settings={"allow_extra_args": True})  # click would show them, and one may be a token
 @directory_option
-@click.option("--init", is_flag=True, help="Bootstrap a cluster, unless this host already belongs to one.")
+@click.option("--init", is_flag=True, help="Bootstrap a cluster whenever the directory is empty. Prefer `agent init`.")
 @click.option("--join", metavar="HOST", callback=parsed(_host_to_join), help="Join through this server host.")
 @click.option(
     "--token", metavar="TOKEN", help="The join token. Set ETCDPY_TOKEN instead to keep it out of the process list."
 )
-@click.option("--name", callback=parsed(parse_name), help="A unique name for this host.  [default: the hostname]")
-@click.option(
-    "--address",
-    metavar="IP",
-    callback=parsed(parse_address),
-    help="The address that other hosts connect to.  [default: from the route to them, or the default route]",
-)
-@click.option(
-    "--advertise-address",
-    metavar="IP",
-    callback=parsed(parse_address),
-    help="This host's public address behind NAT. The agent still listens on --address.",
-)
+@name_option
+@address_option
+@advertise_address_option
 @click.option(
     "--network",
     metavar="NAME",
     callback=parsed(parse_network),
     help="A Docker network that spans the hosts. Its containers are registered with their own IP address and ports, and"
     " need no published port.",
+)
+@click.option(
+    "--backup-dir",
+    metavar="DIRECTORY",
+    callback=parsed(_backup_path),
+    help="On a server host, keep a continuous backup of the last week here. It includes the CA key, so keep it secret.",
 )
 @click.option(
     "--dns-listen",
@@ -193,9 +209,10 @@ def run(
 
 
 async def _run(directory: Directory, options: Options, servers: Servers) -> None:
-    needs_member = options.init or (options.token is not None and options.token.is_for_member)
-    if needs_member and (missing := extras.missing("server")):
-        raise AgentError(extras.advice("a host with a member", "server", ModuleNotFoundError(name=missing[0])))
+    if options.init or (options.token is not None and options.token.is_for_member):
+        require_server_extra()
+    if options.backup_dir and options.backup_dir.is_relative_to(directory.path):
+        raise AgentError(f"--backup-dir {options.backup_dir} is inside the agent's directory. Choose another disk")
     with directory.locked():
         state = await start(directory, options, servers.ports_at)
         parts = Parts()
@@ -225,7 +242,8 @@ def token(directory: Directory, member: bool, ttl: float, rotate: bool) -> None:
         if not state.role.has_member:
             raise AgentError("this host has no member, so it can't make tokens. Run this on a host that has one")
         authority, current = read_pair(directory.authority), asyncio.run(generation())
-        click.echo(make_token(authority, current, math.ceil(time.time() + ttl), is_for_member=member).text)
+        expiry = math.ceil(time.time() + ttl)
+        click.echo(make_token(authority, current, expiry, is_for_member=member, epoch=state.epoch).text)
 
 
 @agent.command()

@@ -14,11 +14,13 @@ from typing import Any, Final
 
 import click
 
-from etcdpy.agent.addresses import client_url
+from etcdpy.agent.addresses import client_url, parse_address
 from etcdpy.agent.directory import Directory, Role, State
 from etcdpy.agent.errors import AgentError, Unreachable
 from etcdpy.agent.protocol import calls, commands
+from etcdpy.agent.trust.roster import parse_name
 from etcdpy.agent.trust.tokens import PREFIX
+from etcdpy.base import extras
 from etcdpy.base.pki.certificates import PkiError
 from etcdpy.base.pki.files import PairFiles
 from etcdpy.cli.etcdctl.program import AGENT_DIRECTORY
@@ -63,6 +65,26 @@ directory_option = click.option(
     callback=parsed(_directory_at),
     help="The agent's directory, with its keys and its member's data.",
 )
+name_option = click.option(
+    "--name", callback=parsed(parse_name), help="A unique name for this host.  [default: the hostname]"
+)
+address_option = click.option(
+    "--address",
+    metavar="IP",
+    callback=parsed(parse_address),
+    help="The address that other hosts connect to.  [default: from the route to them, or the default route]",
+)
+advertise_address_option = click.option(
+    "--advertise-address",
+    metavar="IP",
+    callback=parsed(parse_address),
+    help="This host's public address behind NAT. The agent still listens on --address.",
+)
+
+
+def require_server_extra() -> None:
+    if missing := extras.missing("server"):
+        raise AgentError(extras.advice("a host with a member", "server", ModuleNotFoundError(name=missing[0])))
 
 
 @contextmanager

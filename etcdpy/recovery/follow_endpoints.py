@@ -70,6 +70,19 @@ class Endpoints:
         self._history = 0
         self._has_followed = False
 
+    def use(self, urls: Sequence[str]) -> bool:
+        """Replace the endpoints, and keep the connections of those that remain. Returns whether they have changed."""
+        known = {feed.endpoint.url: feed for feed in self.feeds}
+        if not urls or known.keys() == set(urls):
+            return False
+        added = [self.feeds[0].copy(url) for url in dict.fromkeys(urls) if url not in known]
+        for url in known.keys() - set(urls):
+            known.pop(url).close()
+        self.feeds = deque([*known.values(), *added])
+        self._probes = [feed.copy() for feed in self.feeds] if len(self.feeds) > 1 else []
+        self.foreign = {url: history for url, history in self.foreign.copy().items() if url in known}
+        return True
+
     def first_source(self) -> Source:
         """For an empty folder: the history of most endpoints. Raises NoMember."""
         try:
@@ -109,7 +122,7 @@ class Endpoints:
                 with closing(probe), suppress(FeedError):
                     found = _history_of(probe)
                 is_branch = self.foreign.get(probe.endpoint.url) == found == own  # only a cursor can clear that
-                if own == self._history and not is_branch:
+                if own == self._history and not is_branch and probe in self._probes:
                     self._record(probe, is_foreign=found != own)
 
     def forget_foreign(self) -> None:

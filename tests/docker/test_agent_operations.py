@@ -15,6 +15,9 @@ from tests.support.cluster import eventually
 from tests.support.docker import Daemon, why_impossible
 from tests.support.page import Page
 
+ARCHIVE = "/var/lib/etcdpy-archive"
+CONTINUOUS = Page("docs/run/backups.md", "A continuous backup")
+
 pytestmark = [
     pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible())),
     pytest.mark.long,
@@ -65,26 +68,39 @@ def recover_from_everything(execute, wipe, steps):
     join(NAMES[:2], "infra3", step(5, "agent remove"))
     has_greeting("later")
 
-    on_each(NAMES, steps["set aside"])
-    execute("infra1", steps["restore"])
-    on_each(NAMES[1:], steps["restore"].splitlines()[-1])
+    on_each(NAMES, steps["stop"])
+    execute("infra1", steps["restore"].replace(ARCHIVE, "/var/backups/etcdpy.db"))
+    on_each(NAMES, steps["start"])
     has_greeting("hello")
+
+    execute("infra1", "etcdpyctl set /greeting continuous")
+    execute("infra1", steps["follow"])
+    eventually(lambda: " s old" in execute("infra3", "etcdpyctl agent status || true"), "a backup", seconds=120)
+    on_each(NAMES, steps["stop"])
+    wipe("infra1")
+    execute("infra1", steps["restore"])
+    execute("infra1", steps["follow"].rpartition("docker rm agent")[2])
+    on_each(NAMES[1:], steps["start"])
+    has_greeting("continuous")
 
 
 def test_with_docker(host, network, tmp_path):
     def execute(name, script):
         script = re.sub(r"10\.0\.0\.(\d)", lambda found: hosts[f"infra{found[1]}"].address, script)
         script = re.sub("(?m)^etcdpyctl", "docker exec agent etcdpyctl", script)
+        script = script.replace(f"--volume {ARCHIVE}", "--volume /var/backups/archive")
         return run(hosts[name], tmp_path, script.replace("/var/backups", str(tmp_path)))
 
     guide = Page(GUIDE, CHAPTER)
     steps = {
-        "init": guide.example("--init"),
+        "init": guide.example("agent init"),
         "join": guide.example("--join 10.0.0.1"),
         "backup": step(2, "docker cp"),
         "upgrade": step(3, "docker rm"),
-        "set aside": step(6, "docker stop"),
-        "restore": step(6, "docker start"),
+        "follow": CONTINUOUS.example("docker run"),
+        "stop": "docker stop --time 30 agent",
+        "restore": step(6, "docker run"),
+        "start": "docker start agent",
     }
     host.docker("save", f"--output={tmp_path}/etcdpy.tar", "etcdpy")
     with ExitStack() as stack:
@@ -104,12 +120,14 @@ def test_with_systemd(machines):
     for name in NAMES[1:]:
         machines.start(name, "installed")
     steps = {
-        "init": step(1, "--init"),
+        "init": step(1, "agent init"),
         "join": step(1, "--join"),
         "backup": step(2, "snapshot status") + "cp /var/lib/etcdpy-backup/*.db /var/backups/etcdpy.db",
         "upgrade": step(3, "restart etcdpy-agent"),
-        "set aside": step(6, "stop etcdpy-agent"),
-        "restore": step(6, "start etcdpy-agent"),
+        "follow": CONTINUOUS.example("systemctl"),
+        "stop": "systemctl stop etcdpy-agent",
+        "restore": step(6, f"agent restore {ARCHIVE}"),
+        "start": "systemctl start etcdpy-agent",
     }
     wipe = "systemctl stop etcdpy-agent; rm -r /var/lib/etcdpy-agent"
     recover_from_everything(machines.execute, lambda name: machines.execute(name, wipe), steps)

@@ -125,7 +125,7 @@ def machines(source: Path, tmp_path: Path) -> Iterator[Machines]:
 def follow_the_way_with_the_agent(machines: Machines) -> None:
     """With two machines, of which the first is installed. They have no Docker. Both are gone afterwards."""
     machines.start("infra2", "installed")
-    token = machines.follow("infra1", 1, "--init").splitlines()[-1]
+    token = machines.follow("infra1", 1, "agent init").splitlines()[-1]
     machines.follow("infra2", 1, "--join", token)
     shown = machines.follow("infra2", 1, "agent status")
     assert "Two voters survive no failure" in shown

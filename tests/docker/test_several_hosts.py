@@ -210,7 +210,7 @@ def test_with_one_agent_on_each_host_names_work_and_outlive_the_first_host(
     with ThreadPoolExecutor() as threads:
         list(threads.map(lambda each: run(each, tmp_path, "docker load <etcdpy.tar"), hosts))
 
-    begin, _, ask = guide.example("--init").strip().rpartition("\n")
+    begin, _, ask = guide.example("agent init").strip().rpartition("\n")
     run(alpha, tmp_path, begin)
     token = eventually(lambda: run(alpha, tmp_path, f"{ask} || true"), "token", seconds=60)
     for each in (beta, gamma):

@@ -5,6 +5,7 @@ import os
 import random
 import re
 import shlex
+import shutil
 import signal
 import subprocess
 import time
@@ -187,6 +188,28 @@ def test_a_join_that_is_killed_again_and_again_never_costs_the_quorum(agents):
         ("first", "member"),
         ("second", "member"),
     ]
+
+
+@pytest.mark.long
+def test_with_authentication_an_emptied_and_a_damaged_member_replace_themselves(agents):
+    def damage(data):
+        for file in data.glob("member/*/*.*"):
+            file.write_bytes(b"damaged" * 100)
+
+    first = agents("first").start("--init")
+    token = first.ask("token --member")
+    _, third = (agents(name).start("--join", first.address, token=token) for name in ("second", "third"))
+    first.ask("app add shop --prefix /shop/")
+    with first.client() as etcd:
+        etcd.set("/a", "1")
+    for agent, harm in ((first, shutil.rmtree), (third, damage)):
+        agent.end()
+        harm(agent.directory.data)
+        agent.start().wait_for("this member was replaced")
+        with agent.client() as etcd:
+            assert etcd.get("/a", quorum=True).value == "1"
+        assert "1 of 3 voters may fail" in agent.ask("status")
+    assert any(third.directory.data.glob("member.aside-*"))
 
 
 @pytest.mark.long

@@ -1,7 +1,6 @@
 """Agents with several members, all in one process: joins, failures and removals."""
 
 import asyncio
-import shutil
 from datetime import timedelta
 from unittest.mock import patch
 
@@ -228,7 +227,7 @@ def test_the_survivor_of_two_goes_on_alone_only_by_force(hosts):
 
 
 @pytest.mark.long
-def test_a_member_comes_back_after_its_end_the_loss_of_its_data_and_a_move(hosts):
+def test_a_member_comes_back_after_its_end_and_a_move(hosts):
     async def scenario():
         first, second, third = await hosts.members(3)
         server, id = third.server, (await first.members())["m2"].id
@@ -245,16 +244,6 @@ def test_a_member_comes_back_after_its_end_the_loss_of_its_data_and_a_move(hosts
 
         await soon(has_moved)
         await third.until(lambda: all_know([first, third], [first, second, third]))
-
-        async def is_new_voter():
-            own = (await second.members()).get("first")
-            return own is not None and own.id != id and not own.is_learner
-
-        id = (await first.members())["first"].id
-        await first.stop()
-        shutil.rmtree(first.directory.data)
-        await first.start()
-        await soon(is_new_voter)
 
     hosts.run(scenario())
 

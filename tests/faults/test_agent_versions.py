@@ -1,6 +1,7 @@
 """Agents of this version and of earlier releases serve each other."""
 
 import json
+import shutil
 import sys
 
 import pytest
@@ -46,6 +47,9 @@ def test_hosts_join_use_and_leave_a_server_host_of_another_version(agents, previ
             first.ask("app add blog --prefix /blog/")
             second.ask("app add wiki --prefix /wiki/")
         assert read_entries(first.directory.roster) == read_entries(second.directory.roster)
+        second.end()
+        shutil.rmtree(second.directory.data)  # the old members can't replace it, so its agent does
+        second.start()
 
     first.program = plain.program  # the command and the running agent differ, as after a package upgrade
     if has_apps:

@@ -100,7 +100,7 @@ class Host:
     async def start(self, **flags) -> Host:
         await self.launch(**flags)
         await self.until(lambda: self.state.role in (Role.PLAIN, Role.MEMBER) and self.directory.control.exists())
-        if self.state.voters == [self.state.address]:  # the only member first listens for a clone
+        if self.state.role is Role.MEMBER:  # it first listens for a clone or a restored cluster
             await self.until(lambda: self.server)
         return self
 
@@ -140,7 +140,8 @@ class Host:
     async def token(self, *, member=False, rotate=False, ttl=3600):
         async with self.store() as store:
             generation = await store.generation_for_new_token(rotate=rotate)
-        return make_token(read_pair(self.directory.authority), generation, int(time.time() + ttl), is_for_member=member)
+        authority, expiry = read_pair(self.directory.authority), int(time.time() + ttl)
+        return make_token(authority, generation, expiry, is_for_member=member, epoch=self.state.epoch)
 
     async def status(self):
         return status_of(await gather_facts(self.directory, self.state))

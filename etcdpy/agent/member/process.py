@@ -2,23 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
-import subprocess
-import sys
 from collections.abc import Mapping
-from contextlib import suppress
 from importlib.util import find_spec
-from pathlib import Path
 from typing import Final
 
 from etcdpy.agent.addresses import client_url, peer_url
+from etcdpy.agent.children import PYTHON, child_process
 from etcdpy.agent.directory import Directory, Role, State
 from etcdpy.agent.trust.credentials import PEER
 from etcdpy.base import compiled
 
-STOP_SECONDS: Final = 15.0
-"""A member's own deadline is shorter."""
 MAX_LEARNERS: Final = 1000
 """With the default of one, an abandoned join would block all later ones."""
 DEFAULTS: Final = {"ETCD_AUTO_COMPACTION_RETENTION": "1h"}
@@ -45,6 +39,7 @@ def flags_of(directory: Directory, state: State, peers: Mapping[str, str], clust
         "initial-cluster": ",".join(f"{name}={url}" for name, url in members.items()),
         "initial-cluster-state": "new" if state.role is Role.FOUNDER else "existing",
         "initial-cluster-token": cluster,
+        "auto-rejoin": "false" if state.role is Role.FOUNDER else "true",  # a founder would first listen for peers
         "cert-file": directory.server.certificate,
         "key-file": directory.server.key,
         "trusted-ca-file": directory.authority.certificate,
@@ -69,26 +64,10 @@ def environment_of(flags: Mapping[str, object], inherited: Mapping[str, str]) ->
 
 async def run_member(directory: Directory, flags: Mapping[str, object]) -> int:
     """Returns the exit code. If this is cancelled, the member stops cleanly first."""
-    launcher = (sys.executable, "-I", "-S", str(Path(__file__).parents[1] / "launcher.py"), str(os.getpid()))
-    program = (sys.executable, "-P", "-X", "utf8", "-m", "etcdpy.agent.member_main", str(directory.path))
+    program = (*PYTHON, "-m", "etcdpy.agent.member_main", str(directory.path))
     member = (*program, *(f"--{name}={value}" for name, value in flags.items()))
-    process = await asyncio.create_subprocess_exec(
-        *launcher,
-        *member,
-        stdin=subprocess.DEVNULL,
-        env=environment_of(flags, os.environ),
-        start_new_session=True,  # Ctrl-C reaches only the agent, which still needs the member for its own stop
-    )
-    try:
+    async with child_process(member, environment_of(flags, os.environ)) as process:
         return await process.wait()
-    finally:
-        with suppress(ProcessLookupError):
-            process.terminate()
-            try:
-                await asyncio.wait_for(process.wait(), STOP_SECONDS)
-            except TimeoutError:
-                process.kill()
-                await process.wait()
 
 
 def would_be_compiled() -> bool:

@@ -44,14 +44,19 @@ class Greeting(Response):
     """The responder's uptime in seconds."""
     removed: bool = False
     """Whether the caller was removed."""
+    epoch: int = 0
+    voters: list[IpAddress] = field(default_factory=list)
 
 
 @dataclass(frozen=True)
 class Hello(Request[Greeting], call="hello"):
-    """With the caller's address and uptime, two copies of a host find out which one must stop."""
+    """With the caller's address and uptime, two copies of a host find out which one must stop. With its epoch and
+    voters, a server host finds a restored cluster."""
 
     address: IpAddress | None = None
     age: float | None = None
+    epoch: int | None = None
+    voters: list[IpAddress] | None = None
 
 
 @dataclass(frozen=True)
@@ -69,6 +74,7 @@ class Candidate:
 class Checked(Response):
     has_member: bool
     """Whether the cluster lists a member with the candidate's name."""
+    epoch: int = 0
 
 
 @dataclass(frozen=True)
@@ -85,6 +91,7 @@ class Joined(Response):
     authority_key: str | None = field(default=None, repr=False)
     """The CA key and the roster are sent only for a member token."""
     hosts: list[Entry] | None = None
+    epoch: int = 0
 
 
 @dataclass(frozen=True)

@@ -32,6 +32,8 @@ EXTENDED_RIGHTS: Final = _RELEASE_0_8
 """An older agent can neither grant nor revoke rights other than one prefix."""
 RESTRICTED_ENTRIES: Final = _RELEASE_0_8
 """An older agent's DNS server and catalog would let an application's entry capture other services."""
+EPOCHS: Final = _RELEASE_0_8
+"""An older agent keeps running its member after a restore on another host."""
 
 _REQUEST_FIELD_OF_0_7: Final = {"check": "knows_apps", "join": "knows_apps", "hosts": "claims"}
 

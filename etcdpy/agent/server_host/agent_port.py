@@ -19,7 +19,7 @@ from etcdpy.agent.addresses import AGENT_PORT
 from etcdpy.agent.applications.issuer import AppIssuer
 from etcdpy.agent.applications.users import Users
 from etcdpy.agent.directory import Directory, State
-from etcdpy.agent.errors import REMOVED, AgentError, Removed
+from etcdpy.agent.errors import REMOVED, AgentError, Removed, Superseded
 from etcdpy.agent.member import firewalls
 from etcdpy.agent.protocol import calls, messages, versions, wire
 from etcdpy.agent.protocol.dispatch import Request, Response, ResponseT, anyone, dispatch
@@ -53,8 +53,8 @@ class AgentPort:
         self._arbiter = presence.Arbiter(directory, roster, store)
         self.users = Users(store, roster)
         self.apps = AppIssuer(directory, state, authority, roster, store, self.users, self.exchange)
-        self.older_run: asyncio.Future[str] = asyncio.get_running_loop().create_future()
-        """Gets the address of a machine that has run with this host's key for longer."""
+        self.reason_to_stop: asyncio.Future[AgentError] = asyncio.get_running_loop().create_future()
+        """Is set if a caller has run with this host's key for longer, or belongs to a later epoch."""
         self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self._tls.minimum_version = ssl.TLSVersion.TLSv1_3
         self._tls.num_tickets = 0
@@ -144,10 +144,18 @@ class AgentPort:
             return public
         address = request.address or self._state.address
         is_copy = caller.id == self._id and address != self._state.address
-        if is_copy and (request.age or 0) > self.age and not self.older_run.done():
-            self.older_run.set_result(address)
         is_removed = self._roster.is_removed(caller.id)
-        return replace(public, host=self._id, address=self._state.address, age=self.age, removed=is_removed)
+        epoch = request.epoch or 0
+        if is_copy and (request.age or 0) > self.age:
+            self._stop_for(presence.duplicate(self._state.name, address))
+        elif epoch > self._state.epoch and request.voters and caller.has_member and not (is_removed or is_copy):
+            self._stop_for(Superseded(epoch, request.voters))
+        greeting = replace(public, host=self._id, address=self._state.address, age=self.age, removed=is_removed)
+        return replace(greeting, epoch=self._state.epoch, voters=self._state.voters)
+
+    def _stop_for(self, reason: AgentError) -> None:
+        if not self.reason_to_stop.done():
+            self.reason_to_stop.set_result(reason)
 
     async def _list_hosts(self, request: messages.ListHosts, caller: Caller) -> messages.HostList:
         if request.claims:
@@ -176,13 +184,16 @@ class AgentPort:
 
     async def _check(self, request: messages.Check, _: None) -> messages.Checked:
         await self._validate(request)
-        return messages.Checked(any(member.name == request.name for member in await self._store.members()))
+        has_member = any(member.name == request.name for member in await self._store.members())
+        return messages.Checked(has_member, self._state.epoch)
 
     async def _validate(self, request: messages.Candidate) -> tuple[Token, ec.EllipticCurvePublicKey]:
         """It changes nothing, and tells nothing about the hosts before it has accepted the token."""
         token = Token.parse(request.token)
         generation = await self._store.generation() or NO_GENERATION
-        verify_token(token, self._authority, generation, credentials.now().timestamp())
+        verify_token(token, self._authority, generation, credentials.now().timestamp(), self._state.epoch)
+        if token.is_for_member and self._state.epoch and request.protocol < versions.EPOCHS:
+            raise AgentError("the server hosts of a restored cluster need version 0.8.0. Upgrade this host")
         name, address = request.name, request.address
         key = credentials.key_in_request(request.key)
         if self._roster.is_removed(id := credentials.host_id(key)):
@@ -230,4 +241,5 @@ class AgentPort:
         joined = messages.Joined(self._authority.certificate, certificate, self._state.voters, self._state.learners)
         if not token.is_for_member:
             return joined
-        return replace(joined, authority_key=credentials.text_of_key(self._authority.key), hosts=self._roster.entries)
+        authority_key = credentials.text_of_key(self._authority.key)
+        return replace(joined, authority_key=authority_key, hosts=self._roster.entries, epoch=self._state.epoch)

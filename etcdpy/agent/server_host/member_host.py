@@ -18,6 +18,7 @@ from etcdpy.agent.member.supervisor import Supervisor
 from etcdpy.agent.problems import Problem, best_effort
 from etcdpy.agent.protocol import messages
 from etcdpy.agent.server_host.agent_port import AgentPort
+from etcdpy.agent.server_host.announcing import Announcer
 from etcdpy.agent.store import Member, Store
 from etcdpy.agent.tasks import Tasks
 from etcdpy.agent.trust import credentials
@@ -67,11 +68,14 @@ class MemberHost:
         cluster = credentials.fingerprint(self._authority.key.public_key())
         self.supervisor = Supervisor(directory, state, store, cluster)
         self._demoting = Problem("the cluster has removed this host's member, but it can't become a plain host")
-        self.problems = (self._updating_users, self._demoting, self._roster.saving, *self.supervisor.problems)
+        announcer = Announcer(directory, state, self._roster, self.port)
+        self.problems = [self._updating_users, self._demoting, self._roster.saving, announcer.problem]
+        self.problems += self.supervisor.problems
         self._serving = tasks.start(self.port.serve())
         self._supervising = tasks.start(self._supervise())
         self._watching = tasks.start(self._remove_silent_hosts())
-        tasks.start(self._yield_to_older_run())
+        self._announcing = [tasks.start(announcer.announce_to(id)) for id in state.superseded]
+        tasks.start(self._stop_when_told())
         tasks.start(self._call_former_address())
 
     async def _remove_silent_hosts(self) -> None:
@@ -79,8 +83,8 @@ class MemberHost:
         async with self.local:
             await SilentHosts(self.local.v2).run()
 
-    async def _yield_to_older_run(self) -> None:
-        raise presence.duplicate(self._state.name, await self.port.older_run)
+    async def _stop_when_told(self) -> None:
+        raise await self.port.reason_to_stop
 
     @property
     def _is_only_voter(self) -> bool:
@@ -124,8 +128,10 @@ class MemberHost:
             self._updating_users.report(error)
 
     def peers_in(self, members: Sequence[Member]) -> dict[str, str]:
-        """For `State.peers`."""
+        """For `State.peers`. After a restore, two hosts may share a name, and then the peer URL decides."""
         ids = {host.name: host.id for host in self._roster.present}
+        listed = {member.peer_host for member in members}
+        ids |= {host.name: host.id for host in self._roster.present if credentials.peer_name(host.id) in listed}
         return {member.peer_host: ids[member.name] for member in members if member.name in ids}
 
     async def why_cut_off(self) -> str:
@@ -139,10 +145,9 @@ class MemberHost:
         return "it doesn't listen. Its own lines in this log say why"
 
     async def _supervise(self) -> None:
-        if self._is_only_voter:  # its member would take writes at once, even if a clone is running
-            await asyncio.sleep(presence.LISTEN_SECONDS - self.port.age)
-            if self._tasks.ended.done():
-                return
+        await self._listen_before_starting()
+        if self._tasks.ended.done():
+            return
         await self.supervisor.run()
         await self._tasks.stop(self._watching)
         await self._tasks.stop(self._serving)
@@ -153,7 +158,20 @@ class MemberHost:
                 self._demoting.report(error)
                 await asyncio.sleep(RETRY_SECONDS)
 
+    async def _listen_before_starting(self) -> None:
+        """Wait for the call of a clone or of a restored cluster, if this member's vote would let writes resume."""
+        if self._state.role is not Role.MEMBER:
+            return
+        if not self._is_only_voter:
+            with suppress(EtcdError, TimeoutError):
+                async with asyncio.timeout(presence.LISTEN_SECONDS - self.port.age):
+                    await self._store.members()
+                    return
+        await asyncio.sleep(presence.LISTEN_SECONDS - self.port.age)
+
     async def stop(self) -> None:
+        for task in self._announcing:
+            await self._tasks.stop(task)
         await self._tasks.stop(self._watching)
         await self._tasks.stop(self._supervising)
         await self._tasks.stop(self._serving)

@@ -132,13 +132,7 @@ class Roster:
     def merge(self, entries: Iterable[Entry]) -> None:
         """Call it regularly, also without news, so that the removals age."""
         self._age()  # first: otherwise, the same time would count once on each host
-        merged = dict(self._entries)
-        for entry in entries:
-            merged[entry.id] = _newer(entry, merged.get(entry.id, entry))
-        for grant in [entry for entry in merged.values() if isinstance(entry, Grant) and not entry.is_removed]:
-            if grant.host in merged and merged[grant.host].removed_for:  # a grant ends with its host
-                merged[grant.id] = grant._replace(removed_for=JUST_REMOVED)
-        merged = {id: entry for id, entry in merged.items() if entry.removed_for <= REMEMBERED_SECONDS}
+        merged = merge_entries(self.entries, entries)
         removed = _removed(merged.values())
         if _without_ages(merged) != _without_ages(self._entries):
             self._save(merged)
@@ -160,6 +154,17 @@ class Roster:
         write_entries(self._directory.roster, entries.values())
         self._saved_at = self._aged_at
         self.saving.clear()
+
+
+def merge_entries(known: Iterable[Entry], news: Iterable[Entry]) -> dict[str, Entry]:
+    """Merge two rosters, and return the entries by id."""
+    merged = {entry.id: entry for entry in known}
+    for entry in news:
+        merged[entry.id] = _newer(entry, merged.get(entry.id, entry))
+    for grant in [entry for entry in merged.values() if isinstance(entry, Grant) and not entry.is_removed]:
+        if grant.host in merged and merged[grant.host].removed_for:  # a grant ends with its host
+            merged[grant.id] = grant._replace(removed_for=JUST_REMOVED)
+    return {id: entry for id, entry in merged.items() if entry.removed_for <= REMEMBERED_SECONDS}
 
 
 def _newer(one: Entry, other: Entry) -> Entry:

@@ -4,7 +4,8 @@
 
 AUTHORITY is the hash of the authority's public key. SECRET is an HMAC of the role, the expiry and the *generation*,
 with a key that is derived from the authority's private key. So each host with a member can make and verify every token,
-and no token is stored anywhere. `store.py` says why a generation never comes back.
+and no token is stored anywhere. `store.py` says why a generation never comes back. A restore could bring one back,
+so the HMAC also covers the epoch.
 """
 
 from __future__ import annotations
@@ -54,16 +55,21 @@ class Token:
         return hashlib.sha256(self.text.encode()).hexdigest()
 
 
-def make_token(authority: KeyPair, generation: int, expiry: int, *, is_for_member: bool) -> Token:
+def make_token(authority: KeyPair, generation: int, expiry: int, *, is_for_member: bool, epoch: int = 0) -> Token:
     key = hmac.digest(authority.key.private_numbers().private_value.to_bytes(32), b"etcdpy agent tokens", "sha256")
-    secret = hmac.digest(key, f"{is_for_member:d} {expiry} {generation}".encode(), "sha256")[:16].hex()
+    claims = f"{is_for_member:d} {expiry} {generation}"
+    if epoch:  # older agents verify the tokens of a cluster that was never restored
+        claims += f" {epoch}"
+    secret = hmac.digest(key, claims.encode(), "sha256")[:16].hex()
     return Token(is_for_member, fingerprint(authority.certificate.public_key()), expiry, secret)
 
 
-def verify_token(token: Token, authority: KeyPair, generation: int, now: float) -> None:
+def verify_token(token: Token, authority: KeyPair, generation: int, now: float, epoch: int = 0) -> None:
     """Raises AgentError."""
-    expected = make_token(authority, generation, token.expiry, is_for_member=token.is_for_member)
+    expected = make_token(authority, generation, token.expiry, is_for_member=token.is_for_member, epoch=epoch)
     if not hmac.compare_digest(token.text, expected.text):
+        if epoch:
+            raise AgentError(f"the token is wrong, or older than the last restore or `token --rotate`. {GET_ANOTHER}")
         raise AgentError(f"the token is wrong, or `token --rotate` has ended it. {GET_ANOTHER}")
     if now >= token.expiry:
         raise AgentError(f"the token expired at {datetime.fromtimestamp(token.expiry, UTC):%F %R} UTC. {GET_ANOTHER}")

@@ -47,7 +47,23 @@ def follow(etcd: Connection, options: Options) -> None:
         follower = Follower(folder, [Feed(url, tls, user) for url in target.endpoints], keep, _log_line, progress)
         if options["metrics-listen"]:
             _serve_metrics(options["metrics-listen"], follower)
-        follower.run()
+        if set(_members_of_agent(target.cert)) == set(target.endpoints):  # otherwise, the user has chosen them
+            follower.run(lambda _: follower.use(_members_of_agent(target.cert)))
+        else:
+            follower.run()
+
+
+def _members_of_agent(certificate: str | None) -> list[str]:
+    """Return the current endpoints of the agent that owns this certificate. Empty if there is no such agent."""
+    if certificate and Path(certificate).match("pki/client.pem"):
+        with suppress(ImportError):  # the agent's dependencies aren't installed
+            from etcdpy.agent.addresses import client_url
+            from etcdpy.agent.directory import Directory
+            from etcdpy.agent.errors import AgentError
+
+            with suppress(AgentError, OSError):
+                return [client_url(one) for one in Directory(Path(certificate).parent.parent).joined().endpoints]
+    return []
 
 
 def _keep(text: str = "168h") -> int:
@@ -65,23 +81,11 @@ def _log_line(text: str) -> None:
 def _serve_metrics(address: str, follower: Follower) -> None:
     from prometheus_client import start_http_server
 
-    from etcdpy.registry.monitoring import Listen, Metric, registry_of
-
-    def metrics() -> list[Metric]:
-        lag = (now() - follower.current_at) / SECOND if follower.current_at else float("inf")
-        foreign = len(follower.endpoints.foreign)
-        return [
-            Metric("etcdpy_backup_lag_seconds", "Age of the last moment that can be restored.", lag),
-            Metric("etcdpy_backup_gaps_total", "Times that the backup could not continue its log.", follower.gaps),
-            Metric("etcdpy_backup_foreign_endpoints", "Endpoints that are skipped for their other history.", foreign),
-            Metric(
-                "etcdpy_backup_histories", "Histories in the folder. With several, a restore asks.", follower.histories
-            ),
-        ]
+    from etcdpy.registry.monitoring import Listen, registry_of
 
     try:
         host, port = Listen.parse(address)
-        start_http_server(port, host or "0.0.0.0", registry_of(metrics))
+        start_http_server(port, host or "0.0.0.0", registry_of(lambda: follower.progress().metrics()))
     except (OSError, ValueError) as error:
         raise Failure(1, f"Error: --metrics-listen {address}: {error}") from None
 

@@ -75,8 +75,8 @@ class Feed:
     def close(self) -> None:
         self._connection.close()
 
-    def copy(self) -> Feed:
-        return Feed(self.endpoint.url, self._tls, self._user)
+    def copy(self, url: str | None = None) -> Feed:
+        return Feed(url or self.endpoint.url, self._tls, self._user)
 
     def entries(self, after: Cursor, history: int) -> Batch:
         """With the `history` 0, only the cursor tells whether the member has the same one."""

@@ -24,6 +24,7 @@ from etcdpy.recovery.archive.wall_clock import WallClock, measure
 from etcdpy.recovery.archive.writer import Writer, create_segment
 from etcdpy.recovery.folder_claim import Claim, claimed
 from etcdpy.recovery.follow_endpoints import Endpoints, NoMember, Source, ask
+from etcdpy.recovery.follow_progress import FollowProgress
 from etcdpy.recovery.moments import SECOND, now, show
 from etcdpy.recovery.save import CannotSave
 from etcdpy.recovery.snapshot_file import InvalidSnapshot, no_progress
@@ -48,6 +49,7 @@ class Follower:
         self.endpoints = Endpoints(feeds, tell)
         self._folder = folder
         self._claim: Claim
+        self._refresh: Callable[[Claim], object] = lambda claim: None
         self._feeds_for_bases = deque(feeds)  # after an alarm, another member than that for the log is the first
         self._keep = keep
         self._segment_length = segment_length(keep)
@@ -62,8 +64,18 @@ class Follower:
         self._wake_maintenance = threading.Event()
         self._known_alarms = KnownAlarms()
 
-    def run(self) -> None:
-        """Returns after a KeyboardInterrupt. Raises CannotSave, InvalidSnapshot, and OSError for an unusable folder."""
+    def progress(self) -> FollowProgress:
+        return FollowProgress(self.current_at, self.gaps, len(self.endpoints.foreign), self.histories)
+
+    def use(self, urls: Sequence[str]) -> None:
+        """Follow these endpoints from now on. Call it only from `refresh`."""
+        if self.endpoints.use(urls):
+            self._feeds_for_bases = deque(self.endpoints.feeds)
+
+    def run(self, refresh: Callable[[Claim], object] = lambda claim: None) -> None:
+        """Returns after a KeyboardInterrupt. Raises CannotSave, InvalidSnapshot, and OSError for an unusable folder.
+        `refresh` runs before each request, and once more at the end."""
+        self._refresh = refresh
         with claimed(self._folder) as self._claim:
             threading.Thread(target=self.endpoints.probe_until, args=[self._stopped], daemon=True).start()
             self._maintenance.start()
@@ -71,7 +83,7 @@ class Follower:
                 while True:
                     time.sleep(self._attempt())
             except KeyboardInterrupt:
-                pass
+                refresh(self._claim)
             finally:
                 self._finish()
 
@@ -100,6 +112,7 @@ class Follower:
     def _advance(self) -> bool:
         """Returns whether the archive is current."""
         self._claim.verify()
+        self._refresh(self._claim)
         gap = "its last log file is missing"
         if self._writer is None:
             found = (Timeline(path, verifies=False) for path in reversed(timelines(self._folder)))

@@ -36,14 +36,17 @@ def agent(directory, line):
 @pytest.mark.parametrize(
     ("line", "words"),
     [
-        ("run", "Give --init"),
+        ("run", "run `etcdpyctl agent init` once"),
         ("run --init --join 127.0.0.1", "Give only one"),
         (f"run --join 127.0.0.1 --token {TOKEN.text[:-1]}", "the token is damaged"),
         (f"run --join {TOKEN.text}", "--join has got a token"),
         (f"run --join 127.0.0.1 {TOKEN.text}", "takes only flags"),
         ("run --join https://a:2379", "--join 'https://a:2379' is neither"),
         ("run --join a:2379", "Give it without a port"),
-        *((f"run --join {host}", "Give --init") for host in ("[::1]", "[::1]:2383", "127.0.0.1:2383")),
+        *(
+            (f"run --join {host}", "run `etcdpyctl agent init` once")
+            for host in ("[::1]", "[::1]:2383", "127.0.0.1:2383")
+        ),
         ("run --init --name a/b", "--name 'a/b': expected"),
         ("run --init --address 0.0.0.0", "--address '0.0.0.0': expected"),
         ("run --init --dns-listen a:53", "--dns-listen 'a:53': expected"),
@@ -54,6 +57,9 @@ def agent(directory, line):
         *((f"app add a --service {one}", f"--service '{one}': ") for one in ("a*", "a/b", "..", "_maintenance")),
         ("app add a", "an application needs at least one of"),
         *((f"app add a --prefix {one}", f"--prefix '{one}': ") for one in ("a", "/", "/a/*", "/a/../", "/_agent/a")),
+        ("init --name a/b", "--name 'a/b': expected"),
+        ("run --backup-dir s3://a/b", "--backup-dir 's3://a/b': URLs are not supported"),
+        ("restore a --until never", "--until 'never': "),
         ("remove a", "no agent is running"),
     ],
 )

@@ -30,7 +30,7 @@ def test_a_mistake_gets_one_line_with_the_cure_and_changes_nothing(hosts, caplog
         plain, member = await first.token(rotate=True), await first.token(member=True)
         roster, busy, respond = first.directory.roster.read_bytes(), new_address(), AgentPort.respond
         cases = {
-            "Give --init": {"join": None},
+            "agent init": {"join": None},
             "--token or ETCDPY_TOKEN": {"token": None},
             "the token is wrong": {"token": replace(plain, secret="0" * 32)},
             "`token --rotate` has ended it": {"token": rotated},

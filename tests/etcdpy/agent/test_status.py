@@ -39,7 +39,7 @@ def test_each_host_has_its_role_its_health_and_the_reason():
     hosts = [
         Host("", 0, 1, name, f"10.0.0.{number}") for number, name in enumerate(("m1", "m2", "m3", "late", "a", "b"), 1)
     ]
-    reports = {"m1": {"compiled": False}, "a": {"registrar": "no\x1b[2J\nDocker", "version": ["x"], "compiled": False}}
+    reports = {"m1": {"compiled": False}, "a": {"registrar": "no\x1b[2J\nDocker", "version": ["x"], "compiled": "x"}}
     responses = up(1) | {"10.0.0.2": {"leader": 1, "errors": ["alarm:NOSPACE"]}}
     rows = status_of(Facts(hosts, members, responses, reports)).hosts
     assert [(row.name, row.role, row.healthy, row.leader, row.compiled, row.notes[0][-26:]) for row in rows] == [

@@ -1,0 +1,1 @@
+"""`run --backup-dir`: a continuous backup that also holds the CA and the roster."""
