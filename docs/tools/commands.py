@@ -16,7 +16,7 @@ INTRODUCTION = """\
 This page lists each command with its flags. [The guide](../use/etcdpyctl.md) has examples, and explains the output.
 See also the [exit codes](use/commands.md#exit-codes). `etcdpyctl COMMAND --help` describes one command."""
 GLOBAL = f"""\
-These flags may stand before or after the command. Variables can set the connection, too: `ETCDCTL_ENDPOINTS`,
+These flags can precede or follow the command. You can also use environment variables: `ETCDCTL_ENDPOINTS`,
 `ETCDCTL_CACERT` and so on. The default of `--endpoints` is `{program.DEFAULT_ENDPOINTS}`, except
 [in the directory of `make run`](../use/etcdpyctl.md#connecting)."""
 

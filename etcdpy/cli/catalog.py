@@ -42,8 +42,8 @@ from etcdpy.server.process import descriptors
 def catalog(target: Target, listen: Sequence[Listen], prefix: str, domain: str, metrics_listen: Listen | None) -> None:
     """Serve the registered services, read-only, as Consul's catalog and health API.
 
-    Traefik, Prometheus and other programs that discover services in Consul can use it unchanged. It has no users:
-    whoever reaches its port can read all services.
+    Traefik, Prometheus and other programs that discover services in Consul can use it unchanged. There is no
+    authentication: anyone who can reach its port can read all services.
     """
     descriptors.raise_limit()
     print_warnings()

@@ -21,11 +21,11 @@ TEXTS: Final = ("MEMBER", "HOST", "USER", "METHOD", "AGENT")
 @reports.write_out
 @connects
 def clients(target: Target, write_out: str | None) -> None:
-    """Show the clients of all members over the last minute, those with most CPU time first.
+    """Show the clients of all members over the last minute, sorted by CPU time.
 
-    A client is a host, a user and a user agent. METHOD is its costliest one. WATCHES are open now. THROTTLED counts how
-    often it waited for CPU time or memory. If a member has more than 500 clients, rows with * sum up the cheapest.
-    With authentication, it needs root.
+    A client is identified by host, user and user agent. METHOD is its most expensive method. WATCHES counts its open
+    watches. THROTTLED counts how often it waited for CPU time or memory. If a member has more than 500 clients, rows
+    with * aggregate the least active. Requires the root role if authentication is enabled.
     """
     report = reports.fetch(target, "/ui/clients")
     if write_out == "json":

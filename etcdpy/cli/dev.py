@@ -34,7 +34,7 @@ LOG_LINES: Final = 10
     type=LocalPath(file_okay=False, path_type=Path),
     default="./etcdpy-dev",
     show_default=True,
-    help="Directory for certificates, data and logs. It is kept for the next start.",
+    help="Directory for certificates, data and logs. It persists across restarts.",
 )
 @click.option("--members", type=click.IntRange(1, 99), metavar="N", help=f"Members.  [default: {DEFAULT_MEMBERS}]")
 @click.option(
@@ -47,8 +47,8 @@ LOG_LINES: Final = 10
 def dev(directory: Path, members: int | None, port: int | None, no_tls: bool) -> None:
     """Run a cluster on this machine, until Ctrl-C or SIGTERM.
 
-    When it is healthy, this prints the variables that clients need. The next start with the same --dir has the same
-    data and options.
+    Once the cluster is healthy, this prints the environment variables for clients. Restarting with the same --dir keeps
+    the data and options.
     """
     if missing := extras.missing("server"):
         raise ModuleNotFoundError(name=missing[0])

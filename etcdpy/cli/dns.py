@@ -73,7 +73,7 @@ def _checked_domain(_: click.Context, __: click.Parameter, value: str) -> str:
 domain = click.option(
     "--domain", default=DOMAIN, show_default=True, callback=_checked_domain, help="The domain of the services."
 )
-prefix = click.option("--prefix", default=SERVICES, show_default=True, help="The directory of the services.")
+prefix = click.option("--prefix", default=SERVICES, show_default=True, help="The registry's key prefix.")
 
 
 class Settings(NamedTuple):

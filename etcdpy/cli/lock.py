@@ -30,7 +30,7 @@ wait_flag = click.option("--wait", type=float, help="Seconds to wait for the loc
 
 
 def ttl_flag(default: int) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    text = "If this host fails, the lock is free after this number of seconds."
+    text = "Seconds until the lock is released if this host fails."
     return click.option("--ttl", default=default, show_default=True, help=text)
 
 
@@ -41,12 +41,12 @@ def ttl_flag(default: int) -> Callable[[Callable[..., None]], Callable[..., None
 @wait_flag
 @connects
 def lock(target: Target, name: str, command: tuple[str, ...], ttl: int, wait: float | None) -> None:
-    """Run COMMAND while holding the lock NAME, on any number of hosts.
+    """Run COMMAND while holding the distributed lock NAME.
 
-    NAME is a key, or a name below /locks. The variable ETCDPY_LOCK_TOKEN of COMMAND contains a number that increases
-    with every holder. If the lock is lost, COMMAND is stopped. The exit code is that of COMMAND.
+    NAME is a key, or a name below /locks. COMMAND receives a fencing token in the environment variable
+    ETCDPY_LOCK_TOKEN. If the lock is lost, COMMAND is stopped. The exit code is that of COMMAND.
 
-    This lock is in the keys of v2. It doesn't exclude `etcdctl lock`: `etcdpyctl v3 lock` does.
+    This lock uses the v2 API. To share a lock with `etcdctl lock`, use `etcdpyctl v3 lock`.
     """
     path = name if name.startswith("/") else f"/locks/{name}"
     with client_of(target) as etcd, taking_lock(path, command), etcd.lock(path, ttl=ttl, wait=wait) as held:

@@ -43,19 +43,19 @@ def _checked_keys(_: click.Context, __: click.Parameter, keys: tuple[str, ...]) 
 @click.option(
     "--passwords-file",
     type=LocalPath(dir_okay=False, path_type=Path),
-    help="Users get new passwords, which are written to this file as NAME:PASSWORD.",
+    help="Generate new user passwords, and write them to this file as NAME:PASSWORD.",
 )
 @connects
 def mirror(target: Target, source: str, destination: str, hidden: tuple[str, ...], passwords_file: Path | None) -> None:
     """Copy a live cluster to an empty one, and follow its changes.
 
     SOURCE and DESTINATION are client URLs, separated by commas. Both can be etcd with the v2 API, or etcdpy. After an
-    interruption, the same command continues.
+    interruption, rerun the command to resume.
 
-    Ctrl-C or SIGTERM is the cut-over: the command copies the last changes, and compares both sides. The exit code is 0
-    if their v2 keys are equal. During the first copy, these signals end the command instead.
+    Ctrl-C or SIGTERM starts the cutover: the command copies the last changes, and compares both sides. The exit code is
+    0 if their v2 keys are equal. During the first copy, these signals abort the command instead.
 
-    v3 keys are not copied: `etcdctl snapshot save` and `etcdpyctl snapshot restore` take them.
+    v3 keys are not copied: migrate them with `etcdctl snapshot save` and `etcdpyctl snapshot restore`.
     """
     try:
         outcome = asyncio.run(_run(target, source, destination, hidden, passwords_file))

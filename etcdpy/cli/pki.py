@@ -47,11 +47,11 @@ pki = click.Group("pki")
 
 @pki.command()
 @_directory
-@click.option("--name", default="etcdpy CA", show_default=True, help="Common name of the authority.")
+@click.option("--name", default="etcdpy CA", show_default=True, help="Common name of the CA.")
 @click.option("--days", type=_DAYS, default=AUTHORITY_DAYS, show_default=True, help="Days until it expires.")
 @_force
 def init(directory: Path, name: str, days: int, force: bool) -> None:
-    """Make a certificate authority (CA).
+    """Create a certificate authority (CA).
 
     Keep its private key, ca-key.pem, away from the servers: it can issue certificates that make any machine a member.
     """
@@ -72,7 +72,7 @@ def init(directory: Path, name: str, days: int, force: bool) -> None:
 def issue(kind: str, names: Sequence[str], hosts: Sequence[str], directory: Path, days: int, force: bool) -> None:
     """Issue certificates.
 
-    A member shows its 'server' certificate to clients, and its 'peer' certificate to other members. A client logs in
+    A member presents its 'server' certificate to clients, and its 'peer' certificate to other members. A client logs in
     with a 'client' certificate.
 
     NAME becomes the common name. With --client-cert-auth, it is the user's name.
@@ -104,7 +104,8 @@ def renew(files: Sequence[Path], directory: Path, days: int | None) -> None:
 
     Names, usages and keys stay the same. Running members load the new files without a restart.
 
-    FILE has the authority's certificate, or one that it issued. The rest of the file stays, such as a key or a chain.
+    FILE contains the CA certificate, or a certificate that the CA issued. Other contents, such as a key or a chain, are
+    preserved.
     """
     with _failures():
         authority = read_pair(_authority_files(directory))

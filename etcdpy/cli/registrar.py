@@ -135,8 +135,8 @@ def _plain_text(_: click.Context, __: click.Parameter, tags: str) -> str:
 @formats(Format.REGISTRATOR, is_implied=True)
 @domain
 @click.option("--ttl", type=WHOLE, default=60, show_default=True, help="TTL in seconds. 0: entries don't expire.")
-@click.option("--ttl-refresh", type=WHOLE, help="Seconds between two refreshes. Default: a third of the TTL.")
-@click.option("--resync", type=WHOLE, default=0, help="Seconds between two comparisons of all containers and entries.")
+@click.option("--ttl-refresh", type=WHOLE, help="Seconds between refreshes. Default: a third of the TTL.")
+@click.option("--resync", type=WHOLE, default=0, help="Seconds between full resynchronizations.")
 @click.option("--cleanup", type=bool, expose_value=False, help="Always on: remove the entries of exited containers.")
 @click.option(
     "--deregister",
@@ -175,7 +175,7 @@ def registrar(
     domain: str | None,
     metrics_listen: Listen | None,
 ) -> None:
-    """Register the containers of a Docker daemon, so that others find them by name.
+    """Register the containers of a Docker daemon for service discovery.
 
     This command replaces registrator: it takes the same flags and URIs, also skydns2://HOST:PORT/DOMAIN. DOCKER_HOST
     names the daemon. With a CA or a certificate, the connections to the cluster use HTTPS.

@@ -49,11 +49,12 @@ def revert(
     dry_run: bool,
     yes: bool,
 ) -> None:
-    """Make a DIRECTORY of v2 as it was in a backup, while the cluster runs.
+    """Restore a v2 DIRECTORY from a backup, while the cluster runs.
 
-    Changed and deleted keys get their old values, and newer keys are deleted. Keys whose TTL has run out are left out.
-    The command prints the changes, and asks. A key that somebody changes meanwhile stays, and makes the exit code 1.
-    The last line is the command that takes the revert back. For the keys of v3, use `etcdpyctl v3 revert`.
+    Modified and deleted keys are restored, and newer keys are deleted. Keys whose TTL has expired are skipped. The
+    command previews the changes and asks for confirmation. If a key is modified concurrently, it is skipped and the
+    exit code is 1. The last line of output is the command that undoes the revert. For v3 keys, use `etcdpyctl v3
+    revert`.
 
     \b
     etcdpyctl revert /app --until '10m ago' --from /backup

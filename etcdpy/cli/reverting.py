@@ -67,14 +67,12 @@ class Request(NamedTuple):
 
 def flags(command: Callable[..., None]) -> Callable[..., None]:
     for option in (
-        click.option("-y", "--yes", is_flag=True, help="Don't ask."),
-        click.option("--dry-run", is_flag=True, help="Only print all changes."),
-        click.option("--keep-new", is_flag=True, help="Keep the keys that didn't exist then."),
-        click.option("--history", metavar="ID", help="Which history of the folder, if it has several."),
-        click.option("--until", type=_moment, metavar="TIME", help="A time in the folder, such as '10m ago'."),
-        click.option(
-            "--from", "source", type=_source, metavar="PATH", help="A snapshot file, or a folder of `follow`."
-        ),
+        click.option("-y", "--yes", is_flag=True, help="Skip the confirmation prompt."),
+        click.option("--dry-run", is_flag=True, help="Print all changes without applying them."),
+        click.option("--keep-new", is_flag=True, help="Keep keys that were created later."),
+        click.option("--history", metavar="ID", help="The timeline, if the archive contains several."),
+        click.option("--until", type=_moment, metavar="TIME", help="A time in the archive, such as '10m ago'."),
+        click.option("--from", "source", type=_source, metavar="PATH", help="A snapshot file or a backup archive."),
     ):
         command = option(command)
     return command

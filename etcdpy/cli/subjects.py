@@ -7,15 +7,15 @@ from typing import Final
 from etcdpy.cli.etcdctl import program
 
 SUBJECTS: Final = {
-    "Keys of v3": (
+    "v3 keys": (
         "v3 get, v3 put, v3 del, v3 watch, v3 tree, v3 du, v3 revert, v3 lock, v3 compact, v3 alarm, v3 status"
     ),
-    "Keys of v2": "get, set, mk, update, rm, ls, tree, mkdir, setdir, updatedir, rmdir, watch, exec-watch, lock",
-    "Users of v2": "user, role, auth",
+    "v2 keys": "get, set, mk, update, rm, ls, tree, mkdir, setdir, updatedir, rmdir, watch, exec-watch, lock",
+    "v2 users and roles": "user, role, auth",
     "Cluster": "agent, dev, member, cluster-health, top, clients, bench, pki",
     "Backups of both APIs": "snapshot, backup",
     "Copies of v2 keys": "export, import, revert, mirror",
-    "Service registry, on v2 keys": "service, registrar, dns, catalog",
+    "Service discovery, on v2 keys": "service, registrar, dns, catalog",
     "Shell": "completion",
 }
 GROUPS: Final = {
@@ -23,13 +23,13 @@ GROUPS: Final = {
     "v3 alarm": "manage alarms, such as NOSPACE",
     "user": "manage the users of the v2 API",
     "role": "manage the roles of the v2 API",
-    "auth": "switch the authentication of the v2 API on or off",
+    "auth": "enable or disable authentication for the v2 API",
     "agent app": "give an application a certificate for its own prefix",
     "agent": "run one command on each host: a secure cluster, with containers found by name",
     "member": "manage the members",
     "pki": "manage certificates for members and clients",
     "snapshot": "back up a running cluster, and restore it",
-    "service": "register programs under a name, and find them by it",
+    "service": "register and discover services",
 }
 OWN_COMMANDS: Final = {
     "v3 get": "print a key or a range of keys",
@@ -38,7 +38,7 @@ OWN_COMMANDS: Final = {
     "v3 watch": "print each change of a key or a range of keys",
     "v3 tree": "show keys as a tree",
     "v3 du": "show which prefixes fill the store",
-    "v3 revert": "make a prefix as it was at an earlier revision, or in a backup",
+    "v3 revert": "restore a prefix from an earlier revision or a backup",
     "v3 lock": "run a command while holding a lock",
     "v3 compact": "discard the history before a revision",
     "v3 alarm list": "print the alarms",
@@ -62,26 +62,26 @@ OWN_COMMANDS: Final = {
     "top": "show the members with their request rates and latencies",
     "clients": "show which clients cause the load",
     "bench": "measure the write throughput and latency of a cluster",
-    "pki init": "make a certificate authority",
+    "pki init": "create a certificate authority (CA)",
     "pki issue": "issue certificates for members or clients",
     "pki renew": "extend the validity of certificates",
     "pki show": "show the purpose and the expiry of certificates",
     "export": "write keys to a file, one JSON object per line",
     "import": "write the keys from an exported file to the cluster",
-    "revert": "make a directory as it was in a backup",
+    "revert": "restore a directory from a backup",
     "mirror": "copy a live cluster to another one, and follow its changes",
     "service run": "run a program, and register it as long as it runs",
     "service list": "show the instances of all services",
     "service show": "show the instances of one service",
     "service watch": "print the instances, and then each change",
-    "service register": "register a program that runs anywhere",
+    "service register": "register an external service",
     "service deregister": "remove the entry of an instance",
-    "service disable": "take an instance or a service out for maintenance",
-    "service enable": "end the maintenance of an instance or a service",
+    "service disable": "put an instance or a service into maintenance mode",
+    "service enable": "take an instance or a service out of maintenance mode",
     "registrar": "register the containers of a Docker daemon",
     "dns": "answer DNS queries with the registered services",
     "catalog": "serve the services as Consul's catalog, for Traefik and Prometheus",
-    "completion": "print a script that completes commands in a shell",
+    "completion": "print a shell completion script",
 }
 """Those that `etcdctl` for v2 doesn't have, with their summaries. `more.py` loads them."""
 

@@ -37,7 +37,7 @@ def export_(target: Target, key: str, output: IO[bytes]) -> None:
     """Write KEY and everything below it to a file, one JSON object per line.
 
     Hidden keys, which begin with '_', are included only if KEY is such a key. v3 keys are not included:
-    `etcdpyctl snapshot save` takes them.
+    use `etcdpyctl snapshot save` for those.
     """
     with client_of(target) as etcd:
         node = etcd.get(key, recursive=True, sorted=True, quorum=True)
@@ -59,7 +59,7 @@ def export_(target: Target, key: str, output: IO[bytes]) -> None:
 def import_(target: Target, file: IO[bytes]) -> None:
     """Write the keys from an exported file to the cluster.
 
-    Existing keys get the exported value. Keys that are not in the file stay unchanged. All TTLs start again when the
+    Existing keys are overwritten. Keys that are not in the file stay unchanged. All TTLs restart when the
     import begins. The file may also be a saved response of `/v2/keys?recursive=true`, or its node.
     """
     nodes = read_nodes(file.read())

@@ -23,7 +23,7 @@ One = TypeVar("One")
 @click.argument("key", default="/")
 @connects
 def tree(target: Target, key: str) -> None:
-    """Show a directory of v2 and everything in it. For the keys of v3, use `etcdpyctl v3 tree`."""
+    """Show a v2 directory as a tree. For v3 keys, use `etcdpyctl v3 tree`."""
     with client_of(target) as etcd:
         try:
             top = etcd.get(key, recursive=True, sorted=True)

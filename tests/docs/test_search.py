@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections.abc import Iterator
 from http.server import SimpleHTTPRequestHandler
@@ -23,6 +24,16 @@ FIRST_RESULTS = {
     "Its settings are wrong": "flag provided but not defined: --frobnicate <x>",
     "A snapshot file is refused": "revision 48213 is missing, although it is not compacted",  # only in cures.toml
     "Troubleshooting": "troublesh",
+}
+TOPICS = {
+    "service discovery": "docs/services/containers",
+    "point-in-time recovery": "run/(backups|recovery)",
+    "disaster recovery": "docs/run/recovery",
+    "high availability": "docs/expect/reliability",
+    "graceful shutdown": "docs/reference/run/member",
+    "RBAC": "run/security",
+    "slow disk": "docs/(expect/reliability|troubleshooting)",
+    "Procfile": "docs/getting-started",
 }
 
 pytestmark = [
@@ -57,3 +68,10 @@ def titles_for(tab: Page, query: str) -> Locator:
 @pytest.mark.parametrize("title", FIRST_RESULTS)
 def test_the_first_result_is_the_right_section(tab: Page, title: str) -> None:
     expect(titles_for(tab, FIRST_RESULTS[title]).first).to_have_text(title, timeout=TIMEOUT)
+
+
+@pytest.mark.parametrize("topic", TOPICS)
+def test_a_standard_term_finds_its_page_first(tab: Page, topic: str) -> None:
+    expect(titles_for(tab, "")).to_have_count(0, timeout=TIMEOUT)
+    link = titles_for(tab, topic).first.locator("xpath=ancestor::a")
+    expect(link).to_have_attribute("href", re.compile(rf"{TOPICS[topic]}\.html"), timeout=TIMEOUT)

@@ -1,4 +1,4 @@
-"""Writes the summary line in `docs/project/fault-tests.md` from all runs in `build/jepsen`:
+"""Prints a summary of all runs in `build/jepsen`:
 
     python -m tests.jepsen.reliability
 
@@ -19,8 +19,6 @@ from tests.jepsen.verdict import WORST_FIRST
 
 CHECKOUT: Final = Path(__file__).parents[2]
 RUNS: Final = CHECKOUT / "build" / "jepsen"
-DOCUMENT: Final = CHECKOUT / "docs/project/fault-tests.md"
-BEGIN, END = "<!-- runs: written by python -m tests.jepsen.reliability -->\n", "<!-- end of runs -->\n"
 
 
 class Run(NamedTuple):
@@ -33,13 +31,10 @@ class Run(NamedTuple):
 def main() -> None:
     runs = [read_run(verdicts.parent) for verdicts in RUNS.glob("*/verdicts.json")]
     runs = [run for run in runs if "BUG=" not in run.command]
-    before, rest = DOCUMENT.read_text().split(BEGIN)
     faults, operations = sum(run.faults for run in runs), sum(run.operations for run in runs)
-    text = f"Runs of the last series: {_verdicts(runs)}, with {faults:,} faults and {operations:,} operations.\n"
     host = machine.describe(RUNS)
-    text += f"They tested version {__version__} on {host.cores} cores of {host.cpu}.\n"
-    DOCUMENT.write_text(before + BEGIN + text + END + rest.split(END)[1])
-    print(f"{DOCUMENT.relative_to(CHECKOUT)}: {len(runs)} runs, {_verdicts(runs)}")
+    print(f"Runs of the last series: {_verdicts(runs)}, with {faults:,} faults and {operations:,} operations.")
+    print(f"They tested version {__version__} on {host.cores} cores of {host.cpu}.")
 
 
 def read_run(directory: Path) -> Run:

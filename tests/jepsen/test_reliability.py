@@ -1,4 +1,4 @@
-"""The summary in `docs/project/fault-tests.md` comes from the runs on the disk."""
+"""The summary comes from the runs on the disk."""
 
 from __future__ import annotations
 
@@ -26,11 +26,10 @@ def save_run(directory: Path, command: str, verdict: str, faults: int) -> None:
     (directory / "history.jsonl").write_text("".join(json.dumps(line, separators=(",", ":")) + "\n" for line in lines))
 
 
-def test_the_summary_counts_runs_faults_and_verdicts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    document = tmp_path / "page.md"
-    document.write_text(f"before\n{reliability.BEGIN}old\n{reliability.END}after\n")
-    for name, value in {"CHECKOUT": tmp_path, "RUNS": tmp_path / "runs", "DOCUMENT": document}.items():
-        monkeypatch.setattr(reliability, name, value)
+def test_the_summary_counts_runs_faults_and_verdicts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(reliability, "RUNS", tmp_path / "runs")
     monkeypatch.setattr("bench.machine.describe", lambda _: SimpleNamespace(cores=2, cpu="a CPU"))
     (tmp_path / "runs").mkdir()
     save_run(tmp_path / "runs" / "1", "make jepsen SEED=1", "passed", 2)
@@ -41,4 +40,4 @@ def test_the_summary_counts_runs_faults_and_verdicts(tmp_path: Path, monkeypatch
 
     summary = "Runs of the last series: 1 passed, 1 void, with 3 faults and 2 operations.\n"
     summary += f"They tested version {__version__} on 2 cores of a CPU.\n"
-    assert document.read_text() == f"before\n{reliability.BEGIN}{summary}{reliability.END}after\n"
+    assert capsys.readouterr().out == summary

@@ -232,20 +232,20 @@ SNAPSHOT: Final = {
     ),
     "follow": Command(
         follow,
-        "store every change of the cluster in a folder, until it is stopped",
+        "continuously back up every change to a backup archive",
         "FOLDER",
         (
-            Flag(("keep",), Value, "how far back a restore can go (default: 168h)"),
+            Flag(("keep",), Value, "retention period (default: 168h)"),
             Flag(("metrics-listen",), str, "serve /metrics at this HOST:PORT"),
         ),
         global_flags_anywhere=True,
     ),
     "log": Command(
         log,
-        "list the changes of keys in a folder of `snapshot follow`",
+        "list the key changes in a backup archive",
         "FOLDER",
         (
-            Flag(("prefix",), str, "only keys that begin with this"),
+            Flag(("prefix",), str, "only keys with this prefix"),
             Flag(("since",), Value, "only from this time on, such as '1h ago'"),
         ),
         formats=("simple", "json"),
@@ -253,7 +253,7 @@ SNAPSHOT: Final = {
     ),
     "status": Command(
         status,
-        "check a snapshot file of etcdpy or etcd, or show the times that a folder can restore",
+        "verify an etcdpy or etcd snapshot, or show an archive's restorable times",
         "FILE|FOLDER",
         formats=tuple(FORMS),
         global_flags_anywhere=True,
@@ -265,7 +265,7 @@ SNAPSHOT: Final = {
         (
             Flag(("until",), Value, "restore a FOLDER up to this time, such as 2026-12-27T14:03:07Z (default: all)"),
             Flag(("until-revision",), Value, "restore a FOLDER up to this v3 revision"),
-            Flag(("history",), Value, "which history of a FOLDER to restore; without it, the command lists them"),
+            Flag(("history",), Value, "which timeline of a FOLDER to restore; without it, the command lists them"),
             Flag(("name",), str, "name of this member (default: default)"),
             Flag(("data-dir",), str, "path to the new data directory (default: NAME.etcd)"),
             Flag(("wal-dir",), str, "path to the new WAL directory (default: in the data directory)"),
@@ -277,11 +277,11 @@ SNAPSHOT: Final = {
                 ("skip-hash-check",),
                 bool,
                 "ignore a FILE's checksums, as for etcd's member/snap/db; use the undamaged part of a DATA_DIR;"
-                " use a FOLDER's base from a member that differed",
+                " use a FOLDER's base snapshot from a diverged member",
             ),
-            Flag(("bump-revision",), int, "raise the v3 revision by this number; needs --mark-compacted"),
-            Flag(("mark-compacted",), bool, "compact the history at the raised revision, so that watches start again"),
-            Flag(("initial-memory-map-size",), int, "accepted as in etcdutl, and without effect"),
+            Flag(("bump-revision",), int, "raise the v3 revision by at least this number; needs --mark-compacted"),
+            Flag(("mark-compacted",), bool, "compact the history at the raised revision, so that watchers resync"),
+            Flag(("initial-memory-map-size",), int, "ignored; accepted for etcdutl compatibility"),
         ),
         global_flags_anywhere=True,
     ),

@@ -64,8 +64,8 @@ def _refuse_empty(context: click.Context, flag: click.Parameter, text: str | Non
     return text
 
 
-one_prefix = click.option("--prefix", metavar="KEY", callback=_refuse_empty, help="Only in this directory of services.")
-prefix = click.option("--prefix", metavar="KEY", help="The directory of the services, if it isn't a usual one.")
+one_prefix = click.option("--prefix", metavar="KEY", callback=_refuse_empty, help="Only under this registry prefix.")
+prefix = click.option("--prefix", metavar="KEY", help="The registry's key prefix, if it is nonstandard.")
 
 
 V3_HELP: Final = (

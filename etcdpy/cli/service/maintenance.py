@@ -31,9 +31,9 @@ from etcdpy.registry.v3.marks import has_v3_entry, set_v3_reason
 @domain
 @connects
 def disable(target: Target, name: str, id: str | None, reason: str, prefix: str | None, domain: str | None) -> None:
-    """Take the instance ID, or the whole service NAME, out for maintenance.
+    """Put the instance ID, or the whole service NAME, into maintenance mode.
 
-    It is critical until `etcdpyctl service enable`, also if it is registered again in the meantime. Its keys for
+    It is critical until `etcdpyctl service enable`, even if it registers again. Its keys for
     CoreDNS and gRPC are removed.
     """
     with _places(target, prefix, domain, name, id) as (places, unknown):
@@ -52,7 +52,7 @@ def disable(target: Target, name: str, id: str | None, reason: str, prefix: str 
 @domain
 @connects
 def enable(target: Target, name: str, id: str | None, prefix: str | None, domain: str | None) -> None:
-    """End the maintenance of the instance ID, or of all instances of the service NAME."""
+    """Take the instance ID, or the whole service NAME, out of maintenance mode."""
     with _places(target, prefix, domain, name, id) as (places, unknown):
         changed = [one for one in places if one.set_reason(None)]
         if not changed and not any(one.has_entry for one in places):

@@ -22,7 +22,7 @@ json = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @json
 @connects
 def list_(target: Target, prefix: str | None, as_json: bool) -> None:
-    """Show the instances of all services, also those that don't work at the moment."""
+    """Show the instances of all services, including unhealthy instances."""
     with _discovery(target, None, prefix) as services:
         print_instances(services.instances(all=True), as_json=as_json)
 
@@ -33,7 +33,7 @@ def list_(target: Target, prefix: str | None, as_json: bool) -> None:
 @json
 @connects
 def show(target: Target, name: str, prefix: str | None, as_json: bool) -> None:
-    """Show the instances of the service NAME, also those that don't work at the moment."""
+    """Show the instances of the service NAME, including unhealthy instances."""
     with _discovery(target, name, prefix) as service:
         instances = service.instances(all=True)
     if not instances:

@@ -49,10 +49,10 @@ SILENT_SECONDS: Final = 10.0
     multiple=True,
     help="Register only this port. For UDP, write PORT/udp. Repeat it for more ports.",
 )
-@click.option("--address", type=read_address, metavar="ADDRESS", help="Default: the one that other hosts can reach.")
+@click.option("--address", type=read_address, metavar="ADDRESS", help="The address to register. Default: autodetected.")
 @click.option("--check", metavar="CHECK", help="tcp, udp, http:/PATH, https:/PATH, grpc, grpcs or exec:COMMAND.")
-@click.option("--interval", metavar="SECONDS", default=10.0, show_default=True, help="Time between two checks.")
-@click.option("--timeout", metavar="SECONDS", default=2.0, show_default=True, help="Time limit of one check.")
+@click.option("--interval", metavar="SECONDS", default=10.0, show_default=True, help="Health check interval.")
+@click.option("--timeout", metavar="SECONDS", default=2.0, show_default=True, help="Health check timeout.")
 @click.option("--passes", metavar="N", default=1, show_default=True, help="Successful checks until it is passing.")
 @click.option("--failures", metavar="N", default=3, show_default=True, help="Failed checks until it is critical.")
 @click.option("--remove-after", metavar="SECONDS", type=float, help="Remove an entry that is critical for this long.")
@@ -62,7 +62,7 @@ SILENT_SECONDS: Final = 10.0
     type=click.IntRange(1, 30),
     default=15,
     show_default=True,
-    help="If this host fails, the entry ends after this time.",
+    help="If this host fails, the entry expires after this time.",
 )
 @describes_entry
 @formats(Format.JSON)
@@ -73,7 +73,7 @@ def run(
 ) -> None:
     """Run COMMAND, and register it as an instance of the service NAME as long as it runs.
 
-    The first port on which COMMAND listens gets the name NAME. If there are more, they are called NAME-PORT. The exit
+    The first port on which COMMAND listens is registered as NAME, and any others as NAME-PORT. The exit
     code is that of COMMAND.
     """
     print_warnings()

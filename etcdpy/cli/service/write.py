@@ -32,9 +32,9 @@ from etcdpy.registry.restricted import restricted_key
 def register(
     target: Target, name: str, place: Place, tags: tuple[str, ...], id: str | None, format: str, prefix: str | None
 ) -> None:
-    """Register a program that runs anywhere, such as a database outside the cluster.
+    """Register an external service, such as a database outside the cluster.
 
-    The entry stays until `etcdpyctl service deregister` removes it. Nothing checks whether the program works. For a UDP
+    The entry stays until `etcdpyctl service deregister` removes it. No health checks run. For a UDP
     port, write ADDRESS:PORT/udp.
     """
     address, port, protocol = place

@@ -26,10 +26,11 @@ PARTS: Final = {"v3": "current", "history": "history", "leases": "leases", "v2":
 @reports.write_out
 @connects_v3
 def du(target: Target, prefix: str, depth: int, write_out: str | None) -> None:
-    """Show what fills the store below PREFIX, the largest first.
+    """Show the space used under PREFIX, largest first.
 
-    HISTORY is old versions and deleted keys, which a compaction frees. SHARE is the part of dbSize. The table has the
-    40 largest rows, and JSON has up to 10,000. One more row sums up the others. With authentication, it needs root.
+    HISTORY is old versions and deleted keys, which a compaction frees. SHARE is the fraction of dbSize. The table lists
+    the 40 largest rows, and JSON up to 10,000. A final row totals the rest. Requires the root role if authentication is
+    enabled.
     """
     limit = "" if write_out == "json" else f"&limit={TABLE_ROWS}"
     report = reports.fetch(target, f"/ui/v3/sizes?prefix={os.fsencode(prefix).hex()}&depth={depth}{limit}")

@@ -26,13 +26,13 @@ SORT_TARGETS: Final = {"KEY": "KEY", "VERSION": "VERSION", "CREATE": "CREATE", "
 @prefix
 @from_key
 @number("--rev", "revision", help="Read at this revision.")
-@number("--limit", help="At most this number of keys.")
-@click.option("--keys-only", is_flag=True, help="Leave out the values.")
+@number("--limit", help="Maximum number of keys.")
+@click.option("--keys-only", is_flag=True, help="Omit the values.")
 @click.option("--count-only", is_flag=True, help="Print only the number of keys.")
-@click.option("--print-value-only", is_flag=True, help="Leave out the keys.")
+@click.option("--print-value-only", is_flag=True, help="Omit the keys.")
 @click.option("--consistency", type=click.Choice(["l", "s"]), default="l", help="Linearizable, or serializable.")
-@click.option("--order", type=click.Choice(ORDERS, case_sensitive=False), help="The direction of sorting.")
-@click.option("--sort-by", type=click.Choice([*SORT_TARGETS], case_sensitive=False), help="By default, the key.")
+@click.option("--order", type=click.Choice(ORDERS, case_sensitive=False), help="Sort order.")
+@click.option("--sort-by", type=click.Choice([*SORT_TARGETS], case_sensitive=False), help="Sort field. Default: key.")
 @number("--min-create-rev", "min_create_revision", help="Only keys created at this revision or later.")
 @number("--max-create-rev", "max_create_revision", help="Only keys created at this revision or earlier.")
 @number("--min-mod-rev", "min_mod_revision", help="Only keys last changed at this revision or later.")
@@ -53,7 +53,7 @@ def get(
 ) -> None:
     """Print KEY and its value, or all keys from KEY to just before RANGE_END.
 
-    A key that doesn't exist is no error.
+    A missing key is not an error.
     """
     if fields["count_only"] + fields["keys_only"] > 1:
         raise click.UsageError("choose one of --keys-only and --count-only")
@@ -103,12 +103,12 @@ def put(target: Target, printer: Printer, key: str, value: str | None, **fields:
 @prefix
 @from_key
 @click.option("--prev-kv", is_flag=True, help="Print the deleted keys and values.")
-@click.option("--range", is_flag=True, expose_value=False, help="Accepted as in etcdctl, and without effect.")
+@click.option("--range", is_flag=True, expose_value=False, help="Ignored; accepted for etcdctl compatibility.")
 @connects_and_prints
 def del_(
     target: Target, printer: Printer, key: str, range_end: str | None, prefix: bool, from_key: bool, prev_kv: bool
 ) -> None:
-    """Delete KEY, or all keys from KEY to just before RANGE_END, and print their number."""
+    """Delete KEY, or all keys from KEY to just before RANGE_END, and print the count."""
     keys = key_range(key, range_end, prefix=prefix, from_key=from_key)
     with v3_client_of(target) as etcd:
         response = etcd.call("KV.DeleteRange", prev_kv=prev_kv, **keys)

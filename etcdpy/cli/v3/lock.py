@@ -27,9 +27,9 @@ class _WithChild(GoCommand, CommandWithChild):
 @wait_flag
 @connects_and_prints
 def lock(target: Target, printer: Printer, name: str, command: tuple[str, ...], ttl: int, wait: float | None) -> None:
-    """Run COMMAND while holding the lock NAME. It excludes `etcdctl lock NAME`, too.
+    """Run COMMAND while holding the lock NAME. This is the same lock as `etcdctl lock NAME`.
 
-    COMMAND gets the lock's key in ETCD_LOCK_KEY, and a fencing token in ETCD_LOCK_REV and ETCDPY_LOCK_TOKEN. If the
+    COMMAND receives the lock's key in ETCD_LOCK_KEY, and a fencing token in ETCD_LOCK_REV and ETCDPY_LOCK_TOKEN. If the
     lock is lost, COMMAND is stopped. The exit code is that of COMMAND.
 
     Without COMMAND, this prints the lock's key, and holds the lock until Ctrl-C or SIGTERM.

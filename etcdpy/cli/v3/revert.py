@@ -42,8 +42,8 @@ class _Past(NamedTuple):
 
 @click.command(cls=GoCommand)
 @click.argument("prefixes", nargs=-1, metavar="PREFIX...")
-@click.option("--all", "whole_store", is_flag=True, help="Revert the whole store, in place of a PREFIX.")
-@click.option("--until-revision", type=NUMBER, help="A revision in the store's history, or in the folder.")
+@click.option("--all", "whole_store", is_flag=True, help="Revert the whole store instead of a PREFIX.")
+@click.option("--until-revision", type=NUMBER, help="A revision in the MVCC history or the archive.")
 @reverting.flags
 @connects_v3
 def revert(
@@ -58,11 +58,11 @@ def revert(
     dry_run: bool,
     yes: bool,
 ) -> None:
-    """Make the keys that begin with a PREFIX as they once were, while the cluster runs.
+    """Restore the keys under each PREFIX to an earlier point in time, while the cluster runs.
 
-    Changed and deleted keys get their old values, and newer keys are deleted. Keys whose lease is gone are left out.
-    The command prints the changes, and asks. A key that somebody changes meanwhile stays, and makes the exit code 1.
-    The last line is the command that takes the revert back.
+    Modified and deleted keys are restored, and newer keys are deleted. Keys whose lease no longer exists are skipped.
+    The command previews the changes and asks for confirmation. If a key is modified concurrently, it is skipped and the
+    exit code is 1. The last line of output is the command that undoes the revert.
 
     \b
     etcdpyctl v3 revert /app/ --until-revision 4710

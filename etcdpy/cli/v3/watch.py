@@ -35,7 +35,7 @@ class _WithCommand(GoCommand):
 @click.argument("key")
 @click.argument("range_end", required=False, metavar="[RANGE_END] [-- COMMAND...]")
 @prefix
-@number("--rev", help="Begin with the changes of this revision.")
+@number("--rev", help="Start watching at this revision.")
 @click.option("--prev-kv", is_flag=True, help="Also print the previous key and value.")
 @connects_and_prints
 def watch(
@@ -43,10 +43,10 @@ def watch(
 ) -> None:
     """Print each change of KEY, or of all keys from KEY to just before RANGE_END, until Ctrl-C.
 
-    The watch resumes when a member fails. It ends with an error if a compaction has removed changes that it needs.
+    The watch resumes when a member fails. It exits with an error if a compaction has removed changes that it needs.
 
     COMMAND runs for each change, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE.
-    As in etcdctl, the last three are in quotes. If COMMAND fails, the watch ends.
+    As in etcdctl, the last three are in quotes. If COMMAND fails, the watch exits.
     """
     keys = key_range(key, range_end, prefix=prefix)
     command = click.get_current_context().meta[COMMAND]
