@@ -81,7 +81,18 @@
   }
 
   const zensical = self.onmessage;
+  const post = self.postMessage.bind(self);
   let sections, index;
+
+  // Design notes and test READMEs reuse the manual's headings, such as "Slow disks". List the manual first.
+  const isInternal = ({ id }) => /\/DESIGN\.html|\/tests\//.test(sections[id].location);
+  self.postMessage = (message) => {
+    if (message.type === RESULT) {
+      const { items } = message.data;
+      message.data.items = [...items.filter((item) => !isInternal(item)), ...items.filter(isInternal)];
+    }
+    post(message);
+  };
 
   self.onmessage = (event) => {
     const { type, data } = event.data;
@@ -89,6 +100,6 @@
     if (type !== QUERY || wordsOf(data.input).length < MIN_WORDS) return zensical(event);
     index ??= new Index(sections);
     const items = index.search(data.input);
-    self.postMessage({ type: RESULT, data: { items, pagination: { total: items.length } } });
+    post({ type: RESULT, data: { items, pagination: { total: items.length } } });
   };
 }
