@@ -74,7 +74,7 @@ class DataLossCheck:
         """Begins a new run. Raises DataLost if an earlier run has found a loss."""
         saved = file.saved
         if saved.loss is not None:
-            raise DataLost(file.path, saved.loss.reason)
+            raise DataLost(file.path, saved.loss.reason, saved.has_own_data)
         number = (saved.runs[-1] >> _RANDOM_BITS) + 1 if saved.runs else 1
         runs = (*saved.runs, number << _RANDOM_BITS | runtime.random.getrandbits(_RANDOM_BITS))
         saved = saved._replace(secret=saved.secret or secrets.token_bytes(16))
@@ -164,13 +164,17 @@ class DataLossCheck:
         # The first snapshots of these two have the same index and term, so raft would take them for equal.
         begins_otherwise = {self._directory.origin, theirs.origin} == {Origin.FOUNDED, Origin.RESTORED}
         is_replaced = self._known(peer).directory_id not in (0, theirs.directory_id)
+        has_diverged = bool(reason) and self._has_other_history(theirs)  # a restore, below, is meant to replace data
         if not reason and theirs.is_restored and (is_replaced or begins_otherwise):
             reason = "was restored from a backup together with the cluster, and this data directory was not"
         if reason:
-            self._lose(peer, reason)
+            self._lose(peer, reason, has_diverged=has_diverged)
         if reason or begins_otherwise:
             return False
         return self._accepts_first_state(peer, theirs) and self._accepts_history(peer, theirs)
+
+    def _has_other_history(self, theirs: Introduction) -> bool:
+        return theirs.history != 0 and self._history() not in (0, theirs.history)
 
     def _accepts_history(self, peer: int, theirs: Introduction) -> bool:
         """A member without a history id yet sides with the first peer that has one."""
@@ -195,7 +199,11 @@ class DataLossCheck:
             assumed, self.assumed_histories = self.assumed_histories, {}
             for peer, history in assumed.items():
                 if history != own:
-                    self._lose(peer, "has another history, and this member's log may contain entries of both")
+                    self._lose(
+                        peer,
+                        "has another history, and this member's log may contain entries of both",
+                        has_diverged=True,
+                    )
 
     def _accepts_first_state(self, peer: int, theirs: Introduction) -> bool:
         """Neither member is wrong until the data of one has a quorum."""
@@ -248,7 +256,7 @@ class DataLossCheck:
         is_member = is_same_cluster and bool(members.get(peer) and members.get(self._node.status.member_id))
         if is_member and self.is_doubted_by(theirs):
             if is_verified or not self._is_established():
-                self._lose(peer, self._lack(theirs))
+                self._lose(peer, self._lack(theirs), has_diverged=not self.is_blank)
             elif not self._has_reported_stranger:
                 self._has_reported_stranger = True
                 log.error(
@@ -277,12 +285,13 @@ class DataLossCheck:
             if is_own and member.has_started:
                 self._lose(peer, _BOOTSTRAPPED, (theirs.cluster_id, member.id))
 
-    def _lose(self, peer: int, reason: str, ids: tuple[int, int] | None = None) -> None:
+    def _lose(self, peer: int, reason: str, ids: tuple[int, int] | None = None, *, has_diverged: bool = False) -> None:
         if self.error is not None:
             return
         cluster_id, member_id = ids or (self._node.membership.cluster_id, self._node.status.member_id)
         loss = Loss(f"peer {peer:x} {reason}", cluster_id, member_id)
-        self.error = DataLost(self._file.path, loss.reason)
-        self._directory = self._directory._replace(loss=loss)
+        has_own_data = has_diverged or (self._directory.origin == Origin.RESTORED and self.is_blank)
+        self.error = DataLost(self._file.path, loss.reason, has_own_data)
+        self._directory = self._directory._replace(loss=loss, has_own_data=has_own_data)
         self._on_lost()
         self._file.save_soon(self._directory)

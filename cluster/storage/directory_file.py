@@ -52,7 +52,8 @@ class Loss(NamedTuple):
 class Directory(NamedTuple):
     """`id` is random, and 0 before the first start. `runs` identifies the newest starts. `first_state` is the
     hash of the data that the cluster was restored from, or 0. From `secret`, this member derives a proof for each peer.
-    `proofs` are those that its peers have given it."""
+    `proofs` are those that its peers have given it. `has_own_data` is set with a `loss` if the files contain
+    data that the cluster lacks."""
 
     origin: int = Origin.OTHER
     id: int = 0
@@ -62,6 +63,7 @@ class Directory(NamedTuple):
     first_state: int = 0
     secret: bytes = b""
     proofs: Mapping[int, int] = {}
+    has_own_data: bool = False
 
 
 class FirstStateHash:
@@ -95,7 +97,7 @@ def read_directory(disk: Disk, path: str) -> Directory:
         return Directory()
     origin, id_, runs, peers, loss, *later = msgpack.unpackb(packed, use_list=False, strict_map_key=False)
     return Directory(
-        origin, id_, runs, {peer: KnownPeer(*known) for peer, known in peers.items()}, loss and Loss(*loss), *later[:3]
+        origin, id_, runs, {peer: KnownPeer(*known) for peer, known in peers.items()}, loss and Loss(*loss), *later[:4]
     )
 
 

@@ -58,6 +58,8 @@ WITHOUT_QUORUM = (
 class DataLost(DataCorrupt):
     """The files are valid, but they lack data that this member once had."""
 
-    def __init__(self, file: str, reason: str) -> None:
+    def __init__(self, file: str, reason: str, has_own_data: bool = False) -> None:
         super().__init__(file, 0, reason)
+        self.has_own_data = has_own_data
+        """Whether the files also contain data that the cluster lacks, from a restore or a second bootstrap."""
         self.args = (f"{reason}. This member must not vote again: {REBUILD}",)

@@ -113,10 +113,10 @@ def check(
     if cluster_id != identity.cluster_id:
         has_other_token = _TOKEN in headers and headers[_TOKEN] != token_hash(identity.token)
         return Refusal(MISMATCH, OTHER_TOKEN if has_other_token else "cluster ID mismatch")
-    if to != identity.member_id:
-        return Refusal(412, "to field mismatch")
     if sender in removed:
         return Refusal(GONE, "the member has been permanently removed from the cluster")
+    if to != identity.member_id:  # after the removal, which a member must learn also if all its peers were replaced
+        return Refusal(412, "to field mismatch")
     if sender not in known and not stated_urls(headers):
         return Refusal(404, "sender is not a member")
     return sender

@@ -5,14 +5,19 @@ from __future__ import annotations
 import json
 import random
 import shutil
+import subprocess
+import sys
 import time
-from contextlib import closing
-from http.client import HTTPConnection
+from base64 import b64encode
+from contextlib import closing, suppress
+from http.client import HTTPConnection, HTTPException
+from pathlib import Path
 
 import pytest
 
 from tests.faults.test_lost_data import wipe
 from tests.support.cluster import Cluster, eventually, wait_until_joined
+from tests.support.v3 import call
 
 FLAGS = ["--auto-rejoin"]
 
@@ -105,7 +110,9 @@ def test_without_a_quorum_it_waits_and_keeps_its_files(cluster):
     damage(c)
     c.start()
     wait_for_log(c, "have no quorum")
-    assert [c.request("GET", path).status for path in ("/livez", "/readyz", "/v2/keys/key")] == [200, 503, 503]
+    assert [c.request("GET", path).status for path in ("/livez", "/readyz")] == [200, 503]
+    with pytest.raises(ConnectionError):  # python-etcd fails over only after that
+        c.get("/key")
     assert c.stop() == 0
     assert not list(c.data_dir.glob("member.aside*"))
     c.start()
@@ -192,6 +199,87 @@ def test_a_dying_disk_neither_loops_nor_fills_up(cluster):
     for copy in member.data_dir.glob("member.aside-auto-*"):
         shutil.rmtree(copy)
     check_replaced(cluster, member, old_id)
+
+
+def test_a_founder_that_has_started_a_second_cluster_keeps_its_writes():
+    with Cluster(2, flags=FLAGS, start=False) as cluster:
+        a, b = cluster.members
+        a.command.append(f"--initial-cluster={a.name}={a.peer_url}")
+        a.start()
+        a.wait_until_healthy()
+        call(a, "cluster/member/add", {"peerURLs": [b.peer_url]})
+        b.start()
+        wait_until_joined(b)
+        wait_for_log(a, "lists only this member")
+        b.stop()
+        wipe(a)
+        a.start()
+        a.wait_until_healthy()
+        assert a.put("/only-here", value="1").status == 201
+        b.start()
+        assert a.wait() == 1
+        assert "the cluster lacks" in a.log_text
+
+
+def etcdpyctl(*arguments):
+    subprocess.run([Path(sys.executable).with_name("etcdpyctl"), *arguments], check=True)
+
+
+def restore(member, backup):
+    wipe(member)
+    kept = ("--name=", "--data-dir=", "--initial-cluster=", "--initial-cluster-token=", "--initial-advertise")
+    etcdpyctl("snapshot", "restore", backup, *(flag for flag in member.command if flag.startswith(kept)))
+
+
+def test_a_restore_beside_the_running_cluster_is_not_undone(cluster, tmp_path):
+    member = cluster.members[0]
+    etcdpyctl("snapshot", "save", f"--endpoints={member.endpoint}", tmp_path / "backup")
+    restore(member, tmp_path / "backup")
+    for _ in range(2):
+        member.start()
+        assert member.wait() == 1
+    assert "stop all old members" in member.log_text
+    assert not list(member.data_dir.glob("member.aside*"))
+
+
+def test_a_leftover_member_does_not_stop_a_restored_one_whose_id_it_has_removed(cluster, tmp_path):
+    a, b, c = cluster.members
+    etcdpyctl("snapshot", "save", f"--endpoints={a.endpoint}", tmp_path / "backup")
+    old_id = own_id(a)
+    wipe(a)
+    a.start()
+    check_replaced(cluster, a, old_id)
+    b.kill()
+    restore(a, tmp_path / "backup")
+    a.start()
+    wait_for_log(a, "the data directories don't belong together")
+    c.kill()
+    restore(b, tmp_path / "backup")
+    b.start()
+    a.wait_until_healthy()
+
+
+def test_a_rejoining_member_does_not_replay_protected_values_to_a_guest(cluster):
+    member = cluster.members[0]
+    headers = {"Content-Type": "application/json", "Authorization": f"Basic {b64encode(b'root:secret').decode()}"}
+    for path, body in (
+        ("users/root", {"user": "root", "password": "secret"}),
+        ("enable", {}),
+        ("roles/guest", {"role": "guest", "revoke": {"kv": {"read": ["/*"]}}}),
+    ):
+        with closing(member.connection()) as connection:
+            connection.request("PUT", f"/v2/auth/{path}", json.dumps(body), headers)
+            assert connection.getresponse().status in (200, 201)
+    for path in ("keys/key?wait=true&waitIndex=1", "auth/users"):
+        wipe(member)
+        member.start()
+        status = None
+        while status is None:  # without a pause, to be the first request
+            with suppress(ConnectionError, HTTPException):
+                status = member.request("GET", f"/v2/{path}").status
+        assert status in (401, 500)
+        wait_until_joined(member)
+        cluster.start()
 
 
 @pytest.mark.long

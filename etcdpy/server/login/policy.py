@@ -163,6 +163,14 @@ class Policy:
         return CATCHING_UP if self._node.status.lead else GaveUp.text
 
     @property
+    def is_joining(self) -> bool:
+        """Whether the member is replaying the time before it was added, when access rules may have been looser."""
+        if self._progress > Progress.JOINED:
+            return False
+        own = self._node.membership.get(self._node.status.member_id)
+        return own is None or not own.has_started
+
+    @property
     def _progress(self) -> Progress:
         if self.has_caught_up:
             return Progress.CAUGHT_UP

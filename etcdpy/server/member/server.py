@@ -261,6 +261,8 @@ class Server:
     async def run(self, directory: DataDir, rejoin: AutoRejoin, *, ends_process: bool) -> int:
         """Starts, serves and stops. Afterwards, `rejoin` knows whether the process goes on."""
         self._sources.rejoins = rejoin.count
+        if rejoin.would_bootstrap_alone:
+            self.replica.at_each_tick(partial(rejoin.warn_if_grown, self.node.membership))
         try:
             await self.start()
             return await self.run_until_stopped()

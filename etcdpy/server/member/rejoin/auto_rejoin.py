@@ -9,6 +9,7 @@ import logging
 from contextlib import suppress
 from typing import Final
 
+from cluster.members.membership import Membership
 from cluster.recovery.rejoin_plan import Situation
 from cluster.recovery.replacement import Replacement
 from cluster.recovery.salvage import has_peers
@@ -38,13 +39,32 @@ class AutoRejoin:
         self.is_due = False
         self._config = config
         self._is_removed = False
+        self._has_warned = False
+
+    @property
+    def would_bootstrap_alone(self) -> bool:
+        config = self._config
+        return config.auto_rejoin and config.initial_cluster_state == "new" and len(config.initial_cluster) == 1
+
+    def warn_if_grown(self, membership: Membership) -> None:
+        if not self._has_warned and len(membership.members) > 1:
+            self._has_warned = True
+            log.warning(
+                "--initial-cluster lists only this member: if it loses its disk while its peers are down, it starts"
+                " a second cluster. List all members"
+            )
 
     def member_ended(self, directory: DataDir, error: BaseException | None, *, knew_peers: bool | None = None) -> None:
         """Set `is_due` if rejoining can help. Without an `error`, the member was removed."""
         if not self._config.auto_rejoin or self._config.force_new_cluster:
             return
         self._is_removed = error is None
-        if error is None or isinstance(error, DataLost | DataDiffers):
+        if isinstance(error, DataLost) and error.has_own_data:
+            log.error(
+                "this member is not replaced automatically, because it has data that the cluster lacks, from a restore"
+                " or a second bootstrap. For a restore, stop all old members first, and restore this one again"
+            )
+        elif error is None or isinstance(error, DataLost | DataDiffers):
             self.is_due = True
         elif _is_damage(error, directory):
             self.is_due = self._has_peers(directory) if knew_peers is None else knew_peers

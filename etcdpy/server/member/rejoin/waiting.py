@@ -16,7 +16,7 @@ from cluster.recovery.rejoin_plan import Bootstrap, Join, Situation, StayOut, St
 from cluster.recovery.replacement import Plan, Replacement
 from cluster.start.assembly import Assembly
 from cluster.start.bootstrap import CannotJoin, create_first_member
-from cluster.storage.disk import RealDisk
+from cluster.storage.disk import NO_SPACE_ERRORS, RealDisk
 from cluster.transport.handshake import token_hash
 from cluster.transport.reports import Report, request_replacement, survey
 from etcdpy import __version__
@@ -88,6 +88,8 @@ class Waiting:
         return responses | await survey(sorted(listed - urls - set(self._own.peer_urls))[:MAX_URLS], self._dialler)
 
     async def _take(self, step: Step) -> Wait | None:
+        if not isinstance(step, StayOut):  # a peer lists a successor, so it was no operator's removal
+            self._own = self._own._replace(is_removed=False)
         match step:
             case Bootstrap():
                 if len(self._own.initial.peer_urls) == 1 and self._age < LISTEN_SECONDS:
@@ -111,7 +113,12 @@ class Waiting:
             return limit
         plan = Plan(member.id, member.name, member.peer_urls)
         if self._replacement.interrupted_plan() != plan:
-            self._replacement.begin(plan)
+            try:
+                self._replacement.begin(plan)
+            except OSError as error:
+                if error.errno not in NO_SPACE_ERRORS:
+                    raise
+                return f"the disk is full: make room in {self._directory.path} for a new copy of the data"
         self._own = self._own._replace(may_bootstrap=False)
         self._ports.give_up(cluster.cluster_id, member.id)
         self.is_replaced |= not step.may_keep_id  # also if the response gets lost

@@ -2,7 +2,7 @@
 
 The peer port returns the member's report, and notes who connects: these peers are current even if `--initial-cluster`
 is not. The probes tell an orchestrator that a restart won't help. They are on the client port only while the cluster
-has no leader, because some clients fail over after a refused connection, but not after an error.
+has no leader, because only a refused connection tells every client that it can retry a write elsewhere.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ class WaitingPorts:
     async def _listen(
         self, stack: AsyncExitStack, urls: Iterable[Url], routes: dict[str, Route], tls: Tls | None, descriptors: int
     ) -> None:
-        server = Server(App({**routes, "/": Route((), _unavailable)}), clients=False)
+        server = Server(App({**routes, "/": Route((), _disconnect)}), clients=False)
         acceptor = Acceptor(self._config.socket_reuse_port)
         stack.push_async_callback(server.shutdown, CLOSE_SECONDS)
         stack.callback(acceptor.close)
@@ -118,6 +118,11 @@ async def _unavailable(request: Request) -> Response:
     return http_error(503, WAITING).closing()
 
 
+async def _disconnect(request: Request) -> Response:
+    """Some clients fail over after a lost connection, but not after an error response."""
+    raise ConnectionAbortedError(WAITING)
+
+
 async def _alive(request: Request) -> Response:
     return http_error(200, "ok")
 
@@ -134,6 +139,7 @@ async def _metrics(request: Request) -> Response:
 
 _PROBES: Final = {
     "/livez": Route(("GET",), _alive),
+    "/readyz": Route(("GET",), _unavailable),
     "/health": Route(("GET",), _health),
     "/metrics": Route(("GET",), _metrics),
 }

@@ -50,8 +50,10 @@ class Gate:
     async def known_administrator(self, credentials: Credentials) -> str | None:
         """The same by this member's own state, for requests that only read this state."""
         try:
+            if self._policy.is_joining:
+                await self._policy.catch_up(RECOVERY, credentials.client)
             return await self._policy.administrator(V2_ADMINISTRATION, credentials)
-        except NotRoot:
+        except (NotRoot, ClusterError):
             return None
 
     async def refusal_of_all_data(self, credentials: Credentials) -> Response | None:

@@ -145,7 +145,7 @@ class Keys:
     ) -> None:
         """Answers a parsed request, if it is allowed."""
         work.name(_NAMES[method])
-        if not self._policy.has_caught_up and not self._serves_early(request, work):
+        if not self._policy.has_caught_up and not self._serves_early(request, work, may_wait):
             work.tally = work.tally or RequestTally(self._counters, method)
             reason = self._policy.unready_reason()
             report_startup_refusal(work.share, reason, self._policy.grace_seconds())
@@ -176,18 +176,28 @@ class Keys:
     def _must_catch_up(self, request: KeysRequest) -> bool:
         """Whether this is a default read during startup, and a reachable majority may know newer data."""
         operation = request.operation
+        if self._reads_before_joining(request):
+            return self._policy.grace_seconds() > 0
         if type(operation) is not Get or operation.quorum or self._service.node.disk.lacks_space:
             return False
         return self._policy.grace_seconds() > 0 and not self._policy.serves_at_once(V2_READ)
+
+    def _reads_before_joining(self, request: KeysRequest) -> bool:
+        operation = request.operation
+        is_local = type(operation) is Watch or (type(operation) is Get and not operation.quorum)
+        return is_local and self._policy.is_joining
 
     async def _after_catching_up(self, retry: Callable[[], None], work: Work) -> None:
         await self._policy.catch_up(V2_READ, work.share)
         retry()
 
-    def _serves_early(self, request: KeysRequest, work: Work) -> bool:
+    def _serves_early(self, request: KeysRequest, work: Work, may_wait: bool) -> bool:
         """Whether a member that has not caught up accepts the request. Only our own client is known to retry."""
         operation = request.operation
-        if type(operation) is Get:
+        if self._reads_before_joining(request):
+            if not (may_wait and self._must_catch_up(request)):
+                return False
+        elif type(operation) is Get:
             if not operation.quorum and not self._must_catch_up(request):
                 return True
         elif type(operation) is not Watch and self._service.node.disk.lacks_space:
