@@ -73,10 +73,13 @@ class Replacement:
         replace_file(self._disk, self.plan_path, json.dumps(fields).encode())
 
     def finish(
-        self, successor: Member, cluster: Membership, empty_state: Iterable[bytes], label: str = ""
+        self, successor: Member, cluster: Membership, empty_state: Iterable[bytes], label: str | None = ""
     ) -> list[str]:
-        """Call this only after the old ID's removal has committed. Returns the directories with the old files."""
-        places = self._directory.set_aside(label) if self.has_old_files() else []
+        """Call this only after the old ID's removal has committed. Returns the directories with the old files.
+
+        `label` is that of `DataDir.set_aside`, or None if there are no old files.
+        """
+        places = self._directory.set_aside(label) if label is not None else []
         initial = InitialCluster("", {"": successor.peer_urls}, "")
         create_joining_member(self._disk, self._directory, initial, cluster, empty_state)
         self._disk.unlink(self.plan_path)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -12,8 +13,11 @@ from typing import Any
 import aiohttp
 import pytest
 
+from cluster import DataDir, InitialCluster, RealDisk, create_first_member
 from cluster.storage.failures import DiskFull
 from cluster.storage.wal.wal import WAL
+from etcdpy.server.member.state_machine import StateMachine
+from etcdpy.server.v2.store.store import Store
 from tests.support.in_process import Cluster, MemberProcess, run
 from tests.support.waiting import until
 
@@ -208,6 +212,9 @@ def _other_member(member: MemberProcess, directory: Path, kind: str) -> MemberPr
         config = replace(
             config, initial_cluster={name: urls for name, urls in config.initial_cluster.items() if name != away}
         )
+        initial = InitialCluster(config.name, config.initial_cluster, config.initial_cluster_token)
+        with closing(DataDir.open(config.data_dir)) as files:  # beside the running cluster, it wouldn't bootstrap
+            create_first_member(RealDisk(), files, initial, StateMachine(Store()).dump())
     return MemberProcess(config, member._session)
 
 

@@ -131,7 +131,8 @@ class Waiting:
         if successor is None:
             return "the member list has changed"
         now = time.time()
-        places = self._replacement.finish(successor, cluster, StateMachine(Store()).dump(), old_copies.label(now))
+        label = old_copies.label(now) if self._replacement.has_old_files() else None
+        places = self._replacement.finish(successor, cluster, StateMachine(Store()).dump(), label)
         if places:
             self.is_replaced = True
             old_copies.prune(self._directory, places, now)
