@@ -31,9 +31,11 @@ def members_never_go_back(history: History, workload: str) -> Verdict:
         later: dict[int, list[Operation]] = {}
         for op in answers:
             if op.member == member:
-                earlier.setdefault(bisect.bisect(ends, op.answered), []).append(op)
+                life = bisect.bisect(ends, op.called)
+                if life == bisect.bisect(ends, op.answered):  # a client may read a killed process's response late
+                    earlier.setdefault(life, []).append(op)
                 if _workload(op) == workload:
-                    later.setdefault(bisect.bisect(ends, op.called), []).append(op)
+                    later.setdefault(life, []).append(op)
         for life in later.keys() & earlier.keys():
             if life % 2 == 0 and (verdict := _judge(earlier[life], later[life])) != PASSED:
                 return verdict
