@@ -35,7 +35,8 @@ class AutoRejoin(Fault):
         wiped.command.remove(FLAG)  # the other faults expect a member that exits after data loss
         return value
 
-    async def stop(self, cluster: Cluster) -> None:
+    async def observe(self, cluster: Cluster) -> None:
+        """The member restarts without the flag at the end, and must exit before the fault's recorded stop."""
         wiped, *others = self._killed
         for member in others:
             member.start()
@@ -45,3 +46,7 @@ class AutoRejoin(Fault):
             except (RuntimeError, TimeoutError) as error:
                 raise Unmet(f"{wiped.name} did not rejoin: {error}") from None
             self.had_effect = True
+        wiped.kill()
+
+    async def stop(self, cluster: Cluster) -> None:
+        self._killed[0].start()
