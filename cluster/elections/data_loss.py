@@ -184,13 +184,13 @@ class DataLossCheck:
         if own == theirs.history:
             self.assumed_histories[peer] = own
             return True
-        if peer not in self._differing:
-            self._differing.add(peer)
-            log.error(
-                "this member and a peer have different histories, because the cluster was bootstrapped twice: choose"
-                " the data to keep, and rebuild the other members, or use --force-new-cluster if it has no quorum",
-                extra={"fields": {"peer": f"{peer:x}", "history": f"{own:x}", "peer_history": f"{theirs.history:x}"}},
-            )
+        self._report_once(
+            peer,
+            "this member and a peer have different histories, because the cluster was bootstrapped twice: choose"
+            " the data to keep, and rebuild the other members, or use --force-new-cluster if it has no quorum",
+            history=own,
+            peer_history=theirs.history,
+        )
         return False
 
     def verify_history(self) -> None:
@@ -212,14 +212,20 @@ class DataLossCheck:
             return True
         if theirs.is_restored and self.is_blank:
             self._lose(peer, "and this member were restored from different data, and the cluster runs with the peer's")
-        elif peer not in self._differing:
-            self._differing.add(peer)
-            log.error(
+        else:
+            self._report_once(
+                peer,
                 "this member and a peer were restored from different data: restore all members from the same backup,"
                 " with the same program and --bump-revision",
-                extra={"fields": {"peer": f"{peer:x}", "hash": f"{own:x}", "peer_hash": f"{theirs.first_state:x}"}},
+                hash=own,
+                peer_hash=theirs.first_state,
             )
         return False
+
+    def _report_once(self, peer: int, message: str, **ids: int) -> None:
+        if peer not in self._differing:
+            self._differing.add(peer)
+            log.error(message, extra={"fields": {name: f"{value:x}" for name, value in {"peer": peer, **ids}.items()}})
 
     def _lack(self, theirs: Introduction) -> str:
         """What the peer knows and this directory lacks, as the end of a sentence about the peer."""

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from cluster.process.runtime import real_runtime
 from cluster.replica import Replica, ReplicaConfig
-from cluster.start.bootstrap import InitialCluster, create_first_member, create_joining_member
+from cluster.start.bootstrap import InitialCluster, create_first_member, create_joining_member, other_peer_urls
 from cluster.start.joining import fetch_membership
 from cluster.state_machine import StateMachine
 from cluster.storage.data_dir import DataDir
@@ -40,8 +40,7 @@ class Assembly:
         if not joins:
             create_first_member(RealDisk(), self.directory, initial, empty_state())
             return
-        others = [url for name, urls in initial.peer_urls.items() if name != initial.name for url in urls]
-        membership = await fetch_membership(others, initial.peer_urls[initial.name], self.dialler)
+        membership = await fetch_membership(other_peer_urls(initial), initial.peer_urls[initial.name], self.dialler)
         create_joining_member(RealDisk(), self.directory, initial, membership, empty_state())
 
     def open_files(self, disk: Disk, syncer: Syncer, *, hopeful: bool = False) -> OpenedStorage:

@@ -34,6 +34,11 @@ class InitialCluster(NamedTuple):
     """Distinguishes clusters with the same URLs, as in `--initial-cluster-token`."""
 
 
+def other_peer_urls(initial: InitialCluster) -> list[str]:
+    """The peer URLs of all configured members except this one."""
+    return [url for name, urls in initial.peer_urls.items() if name != initial.name for url in urls]
+
+
 class CannotJoin(Exception):
     """The cluster has no member with the configured peer URLs, or that member has run before."""
 

@@ -25,7 +25,7 @@ from cluster.recovery.rejoin_plan import Situation, bootstrap_conflict
 from cluster.recovery.replay import replay
 from cluster.replica import ReplicaConfig
 from cluster.start.assembly import Assembly
-from cluster.start.bootstrap import CannotJoin, InitialCluster
+from cluster.start.bootstrap import CannotJoin, InitialCluster, other_peer_urls
 from cluster.start.joining import NoPeerAnswers
 from cluster.storage.data_dir import DataDir
 from cluster.storage.directory_file import Origin
@@ -171,9 +171,8 @@ async def _open(config: Config, assembly: Assembly, tls: MemberTls) -> Server:
 
 async def _refuse_second_cluster(assembly: Assembly) -> None:
     initial = assembly.initial
-    others = [url for name, urls in initial.peer_urls.items() if name != initial.name for url in urls]
     own = Situation(initial, initial.peer_urls[initial.name], may_bootstrap=True)
-    if conflict := bootstrap_conflict(own, await survey(others, assembly.dialler, SURVEY_SECONDS)):
+    if conflict := bootstrap_conflict(own, await survey(other_peer_urls(initial), assembly.dialler, SURVEY_SECONDS)):
         raise CannotJoin(conflict)
 
 

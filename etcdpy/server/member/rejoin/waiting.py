@@ -15,7 +15,7 @@ from cluster.recovery import old_copies
 from cluster.recovery.rejoin_plan import Bootstrap, Join, Situation, StayOut, Step, Wait, next_step
 from cluster.recovery.replacement import Plan, Replacement
 from cluster.start.assembly import Assembly
-from cluster.start.bootstrap import CannotJoin, create_first_member
+from cluster.start.bootstrap import CannotJoin, create_first_member, other_peer_urls
 from cluster.storage.disk import NO_SPACE_ERRORS, RealDisk
 from cluster.transport.handshake import token_hash
 from cluster.transport.reports import Report, request_replacement, survey
@@ -70,8 +70,7 @@ class Waiting:
     async def _next_step(self) -> Step:
         self._ports.called.clear()
         own, callers = self._own, self._ports.callers()
-        urls = {url for name, urls in own.initial.peer_urls.items() if name != own.initial.name for url in urls}
-        responses = await self._survey(urls)
+        responses = await self._survey(set(other_peer_urls(own.initial)))
         if any(isinstance(one, Report) and one.members and not one.is_blank for one in responses.values()):
             return next_step(own, responses)  # a caller is less trustworthy than a configured peer
         responses |= await self._survey({url for caller in callers for url in caller.peer_urls} - responses.keys())
