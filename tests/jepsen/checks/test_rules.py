@@ -214,6 +214,7 @@ def test_no_answer_is_older_than_one_before(text: str, expected: str) -> None:
         ("0-1 write a store_index=4; 2-3 local-read a store_index=3", "violated"),
         ("0-1 write a store_index=4; 2-3 watch null store_index=3", "violated"),
         ("0-1 write a store_index=4; 11-12 local-read a store_index=3", "passed"),
+        ("4-11 write a store_index=4; 12-13 local-read a store_index=3", "passed"),  # a response that was read late
         ("11-12 write a store_index=4; 13-14 local-read a store_index=3", "violated"),
     ],
 )
