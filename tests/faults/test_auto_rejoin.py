@@ -16,7 +16,9 @@ from pathlib import Path
 import pytest
 
 from tests.faults.test_lost_data import wipe
+from tests.faults.test_small_volume import on_volumes
 from tests.support.cluster import Cluster, eventually, wait_until_joined
+from tests.support.loop_disk import filled, why_impossible
 from tests.support.v3 import call
 
 FLAGS = ["--auto-rejoin"]
@@ -91,6 +93,40 @@ def test_a_stale_copy_rejoins_also_if_its_id_was_replaced_long_ago(cluster, tmp_
         check_replaced(cluster, member, old_id)
         assert list(member.data_dir.glob("member.aside-*/wal/*.wal"))
         assert b"etcdpy_auto_rejoins_total 1" in member.request("GET", "/metrics").body
+
+
+def test_a_stale_copy_rejoins_after_all_members_were_replaced(cluster, tmp_path):
+    member = cluster.members[0]
+    member.stop()
+    shutil.copytree(member.data_dir, tmp_path / "copy")
+    member.restart()
+    for each in cluster.members:
+        old_id = own_id(each)
+        wipe(each)
+        each.start()
+        check_replaced(cluster, each, old_id)
+    old_id = own_id(member)
+    wipe(member)
+    shutil.copytree(tmp_path / "copy", member.data_dir)
+    member.start()
+    eventually(lambda: member.log_text.count("this member was replaced") == 2, "the replacement")
+    check_replaced(cluster, member, old_id)
+
+
+@pytest.mark.skipif(why_impossible() is not None, reason=str(why_impossible()))
+def test_on_a_full_disk_it_keeps_its_id_and_files_until_there_is_room():
+    with on_volumes(64, members=3, flags=FLAGS) as (cluster, [disk, *_]):
+        cluster.start()
+        member, other, _ = cluster.members
+        assert member.put("/key", value="1").status == 201
+        old_id = own_id(member)
+        damage(member)
+        with filled(disk):
+            member.start()
+            wait_for_log(member, "the disk is full")
+            assert old_id in ids(other)
+            assert not list(member.data_dir.glob("member.aside*"))
+        check_replaced(cluster, member, old_id)
 
 
 def test_a_member_whose_directory_is_deleted_while_it_runs_rejoins(cluster):

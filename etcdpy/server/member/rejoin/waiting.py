@@ -16,7 +16,7 @@ from cluster.recovery.rejoin_plan import Bootstrap, Join, Situation, StayOut, St
 from cluster.recovery.replacement import Plan, Replacement
 from cluster.start.assembly import Assembly
 from cluster.start.bootstrap import CannotJoin, create_first_member, other_peer_urls
-from cluster.storage.disk import NO_SPACE_ERRORS, RealDisk
+from cluster.storage.disk import RealDisk
 from cluster.transport.handshake import token_hash
 from cluster.transport.reports import Report, request_replacement, survey
 from etcdpy import __version__
@@ -38,6 +38,8 @@ LISTEN_SECONDS: Final = 1.5
 REPEAT_SECONDS: Final = 60.0
 MAX_REASONS: Final = 8
 MAX_URLS: Final = 100
+MIN_FREE_BYTES: Final = 1 << 20
+"""Enough to create the new member's files. A running member waits for further space by itself."""
 
 
 class Waiting:
@@ -110,14 +112,12 @@ class Waiting:
         member, cluster = step.member, step.cluster
         if self._replacement.has_old_files() and (limit := old_copies.why_limited(self._directory, time.time())):
             return limit
+        for path in (self._directory.path, self._directory.wal_dir):
+            if RealDisk().free_bytes(path) < MIN_FREE_BYTES:
+                return f"the disk is full: make room in {path} for a new copy of the data"
         plan = Plan(member.id, member.name, member.peer_urls)
         if self._replacement.interrupted_plan() != plan:
-            try:
-                self._replacement.begin(plan)
-            except OSError as error:
-                if error.errno not in NO_SPACE_ERRORS:
-                    raise
-                return f"the disk is full: make room in {self._directory.path} for a new copy of the data"
+            self._replacement.begin(plan)
         self._own = self._own._replace(may_bootstrap=False)
         self._ports.give_up(cluster.cluster_id, member.id)
         self.is_replaced |= not step.may_keep_id  # also if the response gets lost
