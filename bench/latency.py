@@ -191,7 +191,7 @@ def _longest_wait_ms(api: str, product: Product, directory: Path, position: int)
         stalling = disks[_leader_first(cluster)[position]]
         runs = [
             clients.enter_context(
-                prepared(cluster.members, _in_api(api, kind), duration=f"{STALL_MS + 2000}ms", rate=rate)
+                prepared(cluster.members, _in_api(api, kind), duration=f"{STALL_MS + 2000}ms", rate=rate, retry=True)
             )
             for _, kind, rate in _SMALL
         ]

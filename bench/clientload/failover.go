@@ -9,12 +9,28 @@ import (
 
 const (
 	attemptInterval  = 250 * time.Millisecond
+	retryBackoff     = 10 * time.Millisecond
 	failoverDeadline = time.Minute
 )
 
 func tryPut(ctx context.Context, client *clientv3.Client, number int) error {
-	_, err := client.Put(ctx, keyOf(number), value)
+	response, err := client.Put(ctx, keyOf(number), value)
+	require(err != nil || response.Header.Revision > 0, "a put has no revision")
 	return err
+}
+
+// succeed runs an attempt that must not fail. With -retry, it repeats a failed attempt, as an application would.
+func succeed(ctx context.Context, attempt func(context.Context) error) {
+	err := attempt(ctx)
+	if err != nil && *retry {
+		ctx, cancel := context.WithTimeout(context.Background(), failoverDeadline)
+		defer cancel()
+		for err != nil && ctx.Err() == nil {
+			time.Sleep(retryBackoff)
+			err = attempt(ctx)
+		}
+	}
+	check(err)
 }
 
 // untilSuccess makes calls that last until one attempt succeeds. The attempts overlap: a write that was forwarded to a

@@ -43,6 +43,7 @@ var (
 	pause       = flag.Duration("pause", 0, "how long a caller waits after each call")
 	rate        = flag.Int("rate", 0, "calls per second, of all callers together; 0 is a closed loop")
 	bucket      = flag.Duration("bucket", 0, "also report the latencies of the calls that were due in each such interval")
+	retry       = flag.Bool("retry", false, "repeat a failed put or range; its latency includes all attempts")
 	keys        = flag.Int("keys", 1000, "the number of keys")
 	valueBytes  = flag.Int("value-bytes", 100, "the size of a value")
 	caFile      = flag.String("ca", "", "the authority of the members' certificates; switches TLS on")

@@ -40,7 +40,9 @@ func tryV2Put(ctx context.Context, client *clientv3.Client, number int) error {
 }
 
 func v2Put(client *clientv3.Client) call {
-	return func(ctx context.Context, number int) { check(tryV2Put(ctx, client, number)) }
+	return func(ctx context.Context, number int) {
+		succeed(ctx, func(ctx context.Context) error { return tryV2Put(ctx, client, number) })
+	}
 }
 
 func v2QuorumGet(client *clientv3.Client) call {
@@ -48,6 +50,8 @@ func v2QuorumGet(client *clientv3.Client) call {
 		inParallel(*keys, func(number int) { check(tryV2Put(context.Background(), client, number)) })
 	})
 	return func(ctx context.Context, number int) {
-		check(v2Request(ctx, client, http.MethodGet, keyOf(number)+"?quorum=true", ""))
+		succeed(ctx, func(ctx context.Context) error {
+			return v2Request(ctx, client, http.MethodGet, keyOf(number)+"?quorum=true", "")
+		})
 	}
 }

@@ -59,7 +59,7 @@ func fill(client *clientv3.Client) {
 
 func put(client *clientv3.Client) call {
 	return func(ctx context.Context, number int) {
-		require(must(client.Put(ctx, keyOf(number), value)).Header.Revision > 0, "a put has no revision")
+		succeed(ctx, func(ctx context.Context) error { return tryPut(ctx, client, number) })
 	}
 }
 
@@ -76,8 +76,11 @@ func txn(client *clientv3.Client) call {
 
 func get(client *clientv3.Client) call {
 	return func(ctx context.Context, number int) {
-		found := must(client.Get(ctx, keyOf(number))).Kvs
-		require(len(found) == 1 && string(found[0].Value) == value, "a range has the wrong value")
+		succeed(ctx, func(ctx context.Context) error {
+			found, err := client.Get(ctx, keyOf(number))
+			require(err != nil || len(found.Kvs) == 1 && string(found.Kvs[0].Value) == value, "a range has the wrong value")
+			return err
+		})
 	}
 }
 
