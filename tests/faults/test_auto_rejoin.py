@@ -17,7 +17,7 @@ import pytest
 
 from tests.faults.test_lost_data import wipe
 from tests.faults.test_small_volume import on_volumes
-from tests.support.cluster import Cluster, eventually, wait_until_joined
+from tests.support.cluster import Cluster, eventually, reserved_ports, wait_until_joined
 from tests.support.loop_disk import filled, why_impossible
 from tests.support.v3 import call
 
@@ -210,6 +210,19 @@ def test_the_emptied_founder_of_a_grown_cluster_rejoins(cluster):
     check_replaced(cluster, member, old_id)
 
 
+@pytest.mark.parametrize("tls", [False, True])
+def test_with_certificates_only_a_configured_peer_can_name_the_cluster_to_join(tls):
+    """Any server with a certificate from the same CA can call, and list this member."""
+    with Cluster(flags=FLAGS, tls=tls) as cluster, reserved_ports(1) as [port]:
+        member = cluster.members[0]
+        wipe(member)
+        peers = f"{member.name}={member.peer_url},gone={member.peer_url.rpartition(':')[0]}:{port}"
+        member.command += [f"--initial-cluster={peers}", "--initial-cluster-state=existing"]
+        member.start()
+        wait_for_log(member, "add it to --initial-cluster" if tls else "this member was replaced")
+        assert ("this member was replaced" in member.log_text) is not tls
+
+
 def test_the_only_member_exits_with_advice_if_it_is_damaged():
     with Cluster(1, flags=FLAGS) as cluster:
         [member] = cluster.members
@@ -295,8 +308,7 @@ def test_a_leftover_member_does_not_stop_a_restored_one_whose_id_it_has_removed(
     a.wait_until_healthy()
 
 
-def test_a_rejoining_member_does_not_replay_protected_values_to_a_guest(cluster):
-    member = cluster.members[0]
+def shut_out_guests(member):
     headers = {"Content-Type": "application/json", "Authorization": f"Basic {b64encode(b'root:secret').decode()}"}
     for path, body in (
         ("users/root", {"user": "root", "password": "secret"}),
@@ -306,14 +318,30 @@ def test_a_rejoining_member_does_not_replay_protected_values_to_a_guest(cluster)
         with closing(member.connection()) as connection:
             connection.request("PUT", f"/v2/auth/{path}", json.dumps(body), headers)
             assert connection.getresponse().status in (200, 201)
+
+
+def first_status(member, path):
+    while True:  # without a pause, to be the first request
+        with suppress(ConnectionError, HTTPException):
+            return member.request("GET", f"/v2/{path}").status
+
+
+def test_a_restarted_member_does_not_replay_protected_values_to_a_guest(cluster):
+    member, leader = cluster.followers[0], cluster.leader
+    member.stop()
+    assert leader.put("/secret", value="1").status == 201
+    shut_out_guests(leader)
+    member.start()
+    assert first_status(member, "keys/secret?wait=true&waitIndex=1") in (401, 500)
+
+
+def test_a_rejoining_member_does_not_replay_protected_values_to_a_guest(cluster):
+    member = cluster.members[0]
+    shut_out_guests(member)
     for path in ("keys/key?wait=true&waitIndex=1", "auth/users"):
         wipe(member)
         member.start()
-        status = None
-        while status is None:  # without a pause, to be the first request
-            with suppress(ConnectionError, HTTPException):
-                status = member.request("GET", f"/v2/{path}").status
-        assert status in (401, 500)
+        assert first_status(member, path) in (401, 500)
         wait_until_joined(member)
         cluster.start()
 

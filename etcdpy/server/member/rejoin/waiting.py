@@ -72,12 +72,21 @@ class Waiting:
     async def _next_step(self) -> Step:
         self._ports.called.clear()
         own, callers = self._own, self._ports.callers()
-        responses = await self._survey(set(other_peer_urls(own.initial)))
+        configured = set(other_peer_urls(own.initial))
+        responses = await self._survey(configured)
         if any(isinstance(one, Report) and one.members and not one.is_blank for one in responses.values()):
             return next_step(own, responses)  # a caller is less trustworthy than a configured peer
         responses |= await self._survey({url for caller in callers for url in caller.peer_urls} - responses.keys())
         cluster_id = f"{own.founders.cluster_id:x}"
-        return next_step(own, responses, [caller.peer_urls for caller in callers if caller.cluster_id == cluster_id])
+        step = next_step(own, responses, [caller.peer_urls for caller in callers if caller.cluster_id == cluster_id])
+        # The CA may also sign for servers outside the cluster. Without certificates, anybody can pose as a peer anyway.
+        if isinstance(step, Join) and configured and self._dialler.uses_certificates:
+            return Wait(
+                f"cluster {step.cluster.cluster_id:x} at {step.leader_url or 'a calling peer'} lists this member, but"
+                " no configured peer confirms that. If it is the right cluster, add it to --initial-cluster",
+                has_leader=True,
+            )
+        return step
 
     async def _survey(self, urls: set[str]) -> dict[str, Report | str]:
         """Also asks the members that these peers list, because the leader may be among them."""

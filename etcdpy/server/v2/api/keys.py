@@ -174,18 +174,15 @@ class Keys:
             self._perform_as(method, request, reply, credentials, work, user)
 
     def _must_catch_up(self, request: KeysRequest) -> bool:
-        """Whether this is a default read during startup, and a reachable majority may know newer data."""
-        operation = request.operation
+        """Whether this is a local read during startup, and a reachable majority may know newer data or rules."""
         if self._reads_before_joining(request):
             return self._policy.grace_seconds() > 0
-        if type(operation) is not Get or operation.quorum or self._service.node.disk.lacks_space:
+        if not _is_local_read(request) or self._service.node.disk.lacks_space:
             return False
         return self._policy.grace_seconds() > 0 and not self._policy.serves_at_once(V2_READ)
 
     def _reads_before_joining(self, request: KeysRequest) -> bool:
-        operation = request.operation
-        is_local = type(operation) is Watch or (type(operation) is Get and not operation.quorum)
-        return is_local and self._policy.is_joining
+        return _is_local_read(request) and self._policy.is_joining
 
     async def _after_catching_up(self, retry: Callable[[], None], work: Work) -> None:
         await self._policy.catch_up(V2_READ, work.share)
@@ -367,6 +364,11 @@ class Keys:
             return WatchPoll(self._service, self._access_control, watch, work)
         except EtcdError as error:
             return self.refusal(error)
+
+
+def _is_local_read(request: KeysRequest) -> bool:
+    operation = request.operation
+    return type(operation) is Watch or (type(operation) is Get and not operation.quorum)
 
 
 def _reply_when_written(audit: AuditLog, work: Work, reply: Reply, response: Response | LargeResponse | Watch) -> None:
