@@ -51,3 +51,29 @@ def complete_jump(jump: Jump, now_ns: int) -> int:
     if clock_revision(now_ns) > jump.provisional:
         return clock_revision(now_ns)
     return max(jump.provisional, jump.fallback)
+
+
+def clock_bump(saved: int, now_ns: int) -> int:
+    """Return the `--bump-revision` with which a snapshot in etcd's format jumps like any other backup."""
+    return complete_jump(plan_jump(saved), now_ns) - saved
+
+
+def reuse_warning(revision: int, bump: int, now_ns: int, *, from_etcd: bool) -> str:
+    """Explain how a restore at `revision`, or the next one, could reuse revisions. Empty if the clock protects both."""
+    safe_bump = clock_bump(revision - bump, now_ns)
+    if from_etcd and not bump:
+        return (
+            f"The v3 revision is {revision}, as in the file. If clients have seen later revisions, the revision goes"
+            f" back for them: restore every member with --bump-revision {safe_bump} --mark-compacted instead."
+        )
+    if revision > clock_revision(now_ns):
+        return (
+            f"Warning: the v3 revision {revision} is ahead of this host's clock, so another restore could reuse"
+            " revisions. Check the clock. If you restore again, restart the clients that watch keys."
+        )
+    if from_etcd and revision < clock_revision(now_ns) - FIXED_STEP:
+        return (
+            f"The v3 revision is {revision}. If this cluster was restored before, clients may have seen higher"
+            f" revisions: restore every member with a bump of {safe_bump} instead."
+        )
+    return ""

@@ -321,6 +321,7 @@ def test_restore_takes_the_flags_of_etcdutl_and_says_when_the_revision_can_go_ba
     assert re.search(r"revision is 2, as in the file.*--bump-revision", restore(tmp_path / "kept").stderr)
     done = restore(tmp_path / "raised", "--bump-revision", "1000", "--mark-compacted")
     assert (done.returncode, "--bump-revision" in done.stderr) == (0, False)
+    assert int(re.search(r"a bump of (\d+)", done.stderr)[1]) > 10**12
     for flag in ("--bump-revision=5", "--mark-compacted"):
         done = restore(tmp_path / "refused", flag)
         assert (done.returncode, "--mark-compacted is required" in done.stderr) == (1, True)

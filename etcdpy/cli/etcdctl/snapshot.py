@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
@@ -144,6 +145,7 @@ def restore(_: Connection, options: Options) -> None:
     with one_line_errors(), _offering_histories(options), progress_line(file) as progress:
         from etcdpy.recovery.restore import restore as restore_member
         from etcdpy.recovery.snapshot_file import has_old_v2, is_from_etcd
+        from etcdpy.server.revision_jump import reuse_warning
 
         from_etcd = not file.is_dir() and is_from_etcd(file)
         is_v2_old = from_etcd and has_old_v2(file)
@@ -166,12 +168,8 @@ def restore(_: Connection, options: Options) -> None:
             "The v2 keys and users are those of the earlier move from etcdpy to etcd. etcd has never updated them.",
             file=sys.stderr,
         )
-    if from_etcd and not bump:
-        print(
-            f"The v3 revision is {revision}, as in the file. If clients have seen later revisions, the revision goes"
-            " back for them: restore with --bump-revision 1000000000 --mark-compacted instead.",
-            file=sys.stderr,
-        )
+    if warning := reuse_warning(revision, bump, time.time_ns(), from_etcd=from_etcd):
+        print(warning, file=sys.stderr)
     print(f"Restored {file} to {data_dir}. Now start {initial.name} with this data directory.", file=sys.stderr)
 
 

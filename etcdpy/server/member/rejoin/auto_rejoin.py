@@ -50,8 +50,8 @@ class AutoRejoin:
         if not self._has_warned and len(membership.members) > 1:
             self._has_warned = True
             log.warning(
-                "--initial-cluster lists only this member: if it loses its disk while its peers are down, it starts"
-                " a second cluster. List all members"
+                "--initial-cluster lists only this member: if it loses its disk and no peer reaches it at once, it"
+                " starts a second cluster. List all members"
             )
 
     def member_ended(self, directory: DataDir, error: BaseException | None, *, knew_peers: bool | None = None) -> None:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import random
+import re
 
 import pytest
 
 from etcdpy.server.member.state_machine import StateMachine
-from etcdpy.server.revision_jump import FIXED_STEP, clock_revision
+from etcdpy.server.revision_jump import FIXED_STEP, clock_revision, plan_jump, reuse_warning
 from etcdpy.server.v3.commands import Put
 from tests.etcdpy.server.member.test_state_machine import SECOND, V2, apply, loaded, machine_with, saved
 
@@ -73,3 +74,21 @@ def test_a_snapshot_in_progress_is_unaffected() -> None:
     start(machine, NOW)
     apply(machine, V2, Put(b"a", b"later"))
     assert b"".join(frozen.dump()) == expected
+
+
+def test_the_suggested_bump_for_etcds_format_exceeds_earlier_restores() -> None:
+    now = 1_800_000_000 * 10**9
+
+    def advised(saved: int, now_ns: int) -> int:
+        bump = int(re.findall(r"--bump-revision (\d+)", reuse_warning(saved, 0, now_ns, from_etcd=True))[0])
+        assert not reuse_warning(saved + bump, bump, now_ns + 60 * 10**9, from_etcd=True)
+        return saved + bump
+
+    assert advised(100, now + 10**9) > advised(200, now) + 10_000
+
+
+@pytest.mark.parametrize(("bump", "clock_error_ns", "warns"), [(0, 0, False), (10**9, 0, True), (0, -(10**15), True)])
+def test_a_restore_that_overtakes_the_clock_warns(bump: int, clock_error_ns: int, warns: bool) -> None:
+    now = 1_800_000_000 * 10**9
+    revision = plan_jump(clock_revision(now - 10**9), bump=bump).provisional
+    assert ("ahead of" in reuse_warning(revision, bump, now + clock_error_ns, from_etcd=False)) is warns
