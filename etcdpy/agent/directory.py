@@ -72,6 +72,8 @@ class State:
     """Whether `data` may still belong to the previous epoch."""
     superseded: list[str] = field(default_factory=list)
     """The ids of the server hosts that may not know of this epoch yet."""
+    outlived_epoch: int = 0
+    """The latest restore elsewhere beside which this host's cluster has kept working."""
 
     @property
     def local(self) -> str:

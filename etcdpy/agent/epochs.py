@@ -2,10 +2,12 @@
 
 A restore creates a new cluster with the old CA. Server hosts that were down at the time still hold the old data, and
 may even form a quorum. So each restore starts an *epoch* with a higher number, and server hosts state their epoch in
-every `hello`. A host that hears of a higher one stops its member, sets its data aside, and joins as a learner.
+every `hello`. A host that finds a higher one at a host of its cluster, or at `--join`, stops its member, sets its data
+aside, and joins as a learner.
 
-For example, A, B and C are down, and the backup is restored on D. B and C return, but don't know D's address. D keeps
-calling them (`server_host/announcing.py`), and they listen for that call before they start their members.
+For example, A, B and C are down, and the backup is restored on D, at a new address. D keeps calling them
+(`server_host/announcing.py`). B and C return, hear that call, and keep their members stopped
+(`server_host/later_restore.py`). The operator restarts B with `--join D`. Then B follows D, and C follows B.
 
 Saving `agent.json` commits the change of epoch. `finish_entering` then moves the data, also after a crash."""
 

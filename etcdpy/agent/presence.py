@@ -56,17 +56,18 @@ async def greet(
     request = hello_of(state, age)
     greetings = await calls.ask_all(directory, {*addresses} - {"", state.address, state.local}, request)
     own = credentials.own_id(directory)
+    others = {address: greeting for address, greeting in greetings.items() if greeting.host != own}
+    current = _of_latest_epoch(directory, state, others)  # first, so that a replaced host also sets its data aside
     for greeting in greetings.values():
         if greeting.removed:
             raise Removed(REMOVED)
         if greeting.host == own and greeting.address and greeting.address != state.address and greeting.age > age:
             raise duplicate(state.name, greeting.address)
-    others = {address: greeting for address, greeting in greetings.items() if greeting.host != own}
-    return _of_latest_epoch(directory, state, others)
+    return current
 
 
 def hello_of(state: State, age: float) -> messages.Hello:
-    return messages.Hello(state.address, age, state.epoch, state.voters)
+    return messages.Hello(state.address, age, state.epoch)
 
 
 def _of_latest_epoch(

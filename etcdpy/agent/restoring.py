@@ -134,6 +134,7 @@ class _Draft:
         self._tell = tell
         self._keeps_key = keeps_key
         self._has_new_authority = not known
+        self._has_known_address = False
         self._servers = {id for one in known for id in one.servers}
         self._epochs = [one.epoch for one in known]
         self._running: set[str] = set()
@@ -188,7 +189,8 @@ class _Draft:
             if voters:
                 raise AgentError(
                     "the cluster still has a quorum, and a restore would discard its newer data. If you want that,"
-                    f" first stop the agents on {', '.join(sorted(voters))}. Otherwise, join it with a token"
+                    f" first stop the agents on {', '.join(sorted(voters))}. To add this host, join with a token. To"
+                    " test the backup, use a machine that is not in the cluster, and can't reach it"
                 )
 
     def admit(self, here: State) -> State:
@@ -197,6 +199,8 @@ class _Draft:
             raise AgentError(
                 f"this host was removed from the cluster. Restore on another host, or move {self._directory.path} away"
             )
+        known = {host.address for host in self._roster.present if host.id in (self._id, *self._servers)}
+        self._has_known_address = here.address in known
         for other in self._roster.named(here.name):
             if other.id == self._id:
                 continue
@@ -242,12 +246,20 @@ class _Draft:
         if self._has_new_authority:
             return [
                 *lines,
-                "Warning: the backup contains no CA, so the cluster has a new one. On each other host, run `etcdpyctl"
-                " agent leave --force`, join with a new token, and add its applications again.",
+                "Warning: the backup contains no CA, so the cluster has a new one. All existing hosts and applications"
+                " are locked out, and old members keep serving their own data.",
+                "To keep their credentials, run `etcdpyctl agent leave --force` here, and then restore a --backup-dir,"
+                " or restore this backup on a surviving server host.",
+                "Otherwise, run `etcdpyctl agent leave --force` on each other host, join it with a new token, and add"
+                " its applications again.",
             ]
         if names := sorted(host.name for host in self._roster.present if host.id in state.superseded):
-            lines.append(
-                f"These server hosts rejoin when their agents run: {', '.join(names)}. Remove those that are lost with"
-                " `etcdpyctl agent remove`."
-            )
+            when = f"once you restart one of their agents with --join {state.address}"
+            if self._has_known_address:
+                when = "as soon as this host's agent reaches them"
+            lines += [
+                f"These server hosts set their data aside and rejoin {when}: {', '.join(names)}.",
+                "Until then, any that are running may serve the old data. Remove those that are lost with `etcdpyctl"
+                " agent remove`.",
+            ]
         return [*lines, f"If a host doesn't find the cluster, restart its agent with --join {state.address}."]

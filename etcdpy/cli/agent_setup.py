@@ -81,7 +81,8 @@ def restore(
     """Restore the cluster from a --backup-dir or a snapshot file.
 
     Run this on one host, old or new, while its agent is stopped, and then start `agent run`. The other server hosts
-    rejoin automatically. Existing data is set aside, never deleted.
+    rejoin; if the address is new, give it to them with --join. Existing data is set aside, never deleted. A snapshot
+    file contains no CA, so on a new host it locks out all other hosts and applications.
     """
     if until is not None and until_revision is not None:
         raise click.ClickException("give either --until or --until-revision")

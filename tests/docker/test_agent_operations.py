@@ -92,12 +92,13 @@ def test_with_docker(host, network, tmp_path):
         return run(hosts[name], tmp_path, script.replace("/var/backups", str(tmp_path)))
 
     guide = Page(GUIDE, CHAPTER)
+    start = re.search(r"(?s)docker run --detach.*agent run\n", guide.example("agent init"))[0]
     steps = {
         "init": guide.example("agent init"),
         "join": guide.example("--join 10.0.0.1"),
         "backup": step(2, "docker cp"),
-        "upgrade": step(3, "docker rm"),
-        "follow": CONTINUOUS.example("docker run"),
+        "upgrade": step(3, "docker rm") + start + step(3, "docker inspect"),
+        "follow": step(3, "docker rm") + start.replace("etcdpy etcdpyctl agent run", CONTINUOUS.example("--volume")),
         "stop": "docker stop --time 30 agent",
         "restore": step(6, "docker run"),
         "start": "docker start agent",

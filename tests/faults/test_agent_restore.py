@@ -55,6 +55,51 @@ async def with_backup(hosts, backup, count):
     return servers
 
 
+async def notes_at(host, text):
+    async def is_shown():
+        return any(text in note for row in (await host.status()).hosts for note in row.notes)
+
+    with patch("etcdpy.agent.problems.LASTING_SECONDS", 0):
+        await soon(is_shown)
+
+
+@pytest.mark.parametrize("is_clone", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_a_rehearsal_that_reaches_production_later_leaves_it_alone(hosts, backup, is_clone):
+    async def scenario():
+        servers = await with_backup(hosts, backup, 2 if is_clone else 1)
+        await backed_up(servers[0], backup)
+        await asyncio.gather(*(host.stop() for host in servers))  # to the restore, this looks like a firewall
+        await restore(spare := servers[0].clone() if is_clone else hosts.new("first"), backup)
+        await asyncio.gather(*(host.start() for host in servers))
+        await put(last := servers[-1], "newer")
+        await spare.start(backup_dir=None)
+        await last.until(lambda: last.state.epoch or last.state.outlived_epoch)
+        assert not last.state.epoch
+        await notes_at(last, "a restored copy of this cluster is running")
+        await notes_at(spare, f"--join {spare.address}")
+        await last.stop()
+        assert (await get(await last.start()), set_aside(last)) == ("newer", [])
+
+    hosts.run(scenario())
+
+
+@pytest.mark.long
+def test_a_running_server_host_follows_a_restore_on_a_client_host(hosts, backup):
+    async def scenario():
+        first, second = await with_backup(hosts, backup, 2)
+        await (plain := hosts.new("plain")).prepare(join=first.address, token=await first.token())
+        await put(first, "wanted")
+        moment = await backed_up(first, backup)
+        await put(first, "mistake")
+        await first.stop()
+        await restore(plain, backup, time=moment)
+        await plain.start()
+        await plain.until(lambda: all_know([second], [plain, second]))
+        assert await get(second) == "wanted"
+
+    hosts.run(scenario())
+
+
 def test_a_new_host_restores_an_earlier_time_for_the_survivors_but_not_for_the_removed(hosts, backup):
     async def scenario():
         [first] = await with_backup(hosts, backup, 1)
@@ -85,7 +130,7 @@ def test_a_new_host_restores_an_earlier_time_for_the_survivors_but_not_for_the_r
         assert await served(new, [*removed, first.directory.client]) == [False] * 3
         assert "older than the last restore" in await refusal(hosts.new("late"), join=new.address, token=token)
 
-        await first.launch()  # it would be a quorum by itself, and doesn't know the new address
+        await first.launch(join=new.address)
         with pytest.raises(AgentError, match="was removed from its cluster"):
             await first.task
         assert len(set_aside(first)) == 1
@@ -95,7 +140,7 @@ def test_a_new_host_restores_an_earlier_time_for_the_survivors_but_not_for_the_r
 
 @pytest.mark.long
 @pytest.mark.parametrize("has_own_quorum_first", [False, True])
-def test_an_old_majority_that_was_off_rejoins_and_brings_the_newer_removals(hosts, backup, has_own_quorum_first):
+def test_an_old_majority_that_was_off_rejoins_and_brings_the_newer_removals(hosts, backup, caplog, has_own_quorum_first):
     async def scenario():
         first, *others = await with_backup(hosts, backup, 3)
         plain, removed = await hosts.join("plain", first), await host_and_application(hosts, others[0])
@@ -115,6 +160,12 @@ def test_an_old_majority_that_was_off_rejoins_and_brings_the_newer_removals(host
         if has_own_quorum_first:
             assert await get(others[0]) == "later"
             await new.start()
+        else:
+            await new.until(lambda: caplog.text.count("the member stays stopped") == 2)
+            assert [host.server for host in others] == [None, None]
+        await notes_at(new, f"first at {first.address} doesn't respond, and may still serve the old data")
+        await others[0].stop()
+        await others[0].launch(join=new.address)  # one is enough
         await new.until(lambda: all_know([plain, new, *others], [new, *others]))
         assert [await get(host) for host in (plain, *others)] == ["saved"] * 3
         assert await served(new, removed) == [False, False]
@@ -142,7 +193,9 @@ def test_a_running_survivor_adds_its_removals_to_a_stale_backup_and_rejoins(host
         assert "has the name m1" in await refused_restore(hosts.new("m1"), backup)
         with patch.object(versions, "EPOCHS", versions.CURRENT + 1):
             assert "too old to follow a restore" in await refused_restore(hosts.new("new"), backup)
-        await restore(new := hosts.new("new"), backup)
+        new = hosts.new("new")
+        new.address, new.options = first.address, new.options._replace(address=first.address)
+        await restore(new, backup)
         assert len(credentials.revoked_hosts(new.directory)) == 2
         await new.start()
         await new.until(lambda: all_know([new, second, late], [new, second]))
@@ -211,17 +264,18 @@ def test_a_backup_with_a_foreign_ambiguous_or_damaged_ca_is_refused(hosts, backu
 
 
 @pytest.mark.long
-def test_only_a_present_server_host_can_announce_a_restore(hosts):
+def test_only_a_present_server_host_can_announce_a_restore(hosts, caplog):
     async def scenario():
         first, plain, gone = await hosts.first(), hosts.new("plain"), hosts.new("gone")
         await plain.prepare(join=first.address, token=await first.token())
         await gone.prepare(join=first.address, token=await first.token(member=True))
         await first.command("remove", name="gone")
         for caller in (plain, gone):
-            await ask(caller, first, call="hello", epoch=5, voters=[caller.address])
+            await ask(caller, first, call="hello", epoch=5, address=caller.address, age=1.0)
         server = first.server
         await hosts.join("later", first)
         assert (first.server, first.state.epoch) == (server, 0)
+        assert "a restored copy" not in caplog.text
 
     hosts.run(scenario())
 

@@ -50,13 +50,12 @@ class Greeting(Response):
 
 @dataclass(frozen=True)
 class Hello(Request[Greeting], call="hello"):
-    """With the caller's address and uptime, two copies of a host find out which one must stop. With its epoch and
-    voters, a server host finds a restored cluster."""
+    """With the caller's address and uptime, two copies of a host find out which one must stop. With its epoch, a
+    server host finds a restored cluster."""
 
     address: IpAddress | None = None
     age: float | None = None
     epoch: int | None = None
-    voters: list[IpAddress] | None = None
 
 
 @dataclass(frozen=True)

@@ -19,11 +19,12 @@ from etcdpy.agent.addresses import AGENT_PORT
 from etcdpy.agent.applications.issuer import AppIssuer
 from etcdpy.agent.applications.users import Users
 from etcdpy.agent.directory import Directory, State
-from etcdpy.agent.errors import REMOVED, AgentError, Removed, Superseded
+from etcdpy.agent.errors import REMOVED, AgentError, Removed
 from etcdpy.agent.member import firewalls
 from etcdpy.agent.protocol import calls, messages, versions, wire
 from etcdpy.agent.protocol.dispatch import Request, Response, ResponseT, anyone, dispatch
 from etcdpy.agent.protocol.wire import Message
+from etcdpy.agent.server_host.later_restore import LaterRestore
 from etcdpy.agent.store import Store
 from etcdpy.agent.trust import credentials
 from etcdpy.agent.trust.callers import Caller, identify_host
@@ -51,10 +52,11 @@ class AgentPort:
         self._id = credentials.own_id(directory)
         self._started_at = monotonic()
         self._arbiter = presence.Arbiter(directory, roster, store)
+        self.later_restore = LaterRestore(directory, state, roster)
         self.users = Users(store, roster)
         self.apps = AppIssuer(directory, state, authority, roster, store, self.users, self.exchange)
         self.reason_to_stop: asyncio.Future[AgentError] = asyncio.get_running_loop().create_future()
-        """Is set if a caller has run with this host's key for longer, or belongs to a later epoch."""
+        """Is set if a caller has run with this host's key for longer, or this host must follow its restore."""
         self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self._tls.minimum_version = ssl.TLSVersion.TLSv1_3
         self._tls.num_tickets = 0
@@ -148,8 +150,11 @@ class AgentPort:
         epoch = request.epoch or 0
         if is_copy and (request.age or 0) > self.age:
             self._stop_for(presence.duplicate(self._state.name, address))
-        elif epoch > self._state.epoch and request.voters and caller.has_member and not (is_removed or is_copy):
-            self._stop_for(Superseded(epoch, request.voters))
+        elif epoch > self._state.epoch and request.age and caller.has_member and not (is_removed or is_copy):
+            try:  # without an age, the caller is still starting, and can't be called back
+                await self.later_restore.hear(caller.id, address, epoch, self.age)
+            except AgentError as reason:
+                self._stop_for(reason)
         greeting = replace(public, host=self._id, address=self._state.address, age=self.age, removed=is_removed)
         return replace(greeting, epoch=self._state.epoch, voters=self._state.voters)
 

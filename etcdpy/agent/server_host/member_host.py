@@ -69,8 +69,8 @@ class MemberHost:
         self.supervisor = Supervisor(directory, state, store, cluster)
         self._demoting = Problem("the cluster has removed this host's member, but it can't become a plain host")
         announcer = Announcer(directory, state, self._roster, self.port)
-        self.problems = [self._updating_users, self._demoting, self._roster.saving, announcer.problem]
-        self.problems += self.supervisor.problems
+        self.problems = [self._updating_users, self._demoting, self._roster.saving, self.port.later_restore.problem]
+        self.problems += [*self.supervisor.problems, *announcer.problems.values()]
         self._serving = tasks.start(self.port.serve())
         self._supervising = tasks.start(self._supervise())
         self._watching = tasks.start(self._remove_silent_hosts())
@@ -114,6 +114,7 @@ class MemberHost:
 
     async def maintain(self, members: Sequence[Member]) -> None:
         """The regular work while the member works. The only voter has nobody to grant its claim."""
+        self.port.later_restore.outlive()
         await self.supervisor.correct_peer_url(members)
         if sum(not member.is_learner for member in members) == 1:
             self._record_address()
@@ -162,12 +163,23 @@ class MemberHost:
         """Wait for the call of a clone or of a restored cluster, if this member's vote would let writes resume."""
         if self._state.role is not Role.MEMBER:
             return
+        if await self._others_have_quorum(presence.LISTEN_SECONDS - self.port.age):
+            return
+        await asyncio.sleep(presence.LISTEN_SECONDS - self.port.age)
+        if self.port.later_restore.holds_member:
+            log.warning(
+                "the member stays stopped, because the cluster was restored on another host. Restart this agent with"
+                " --join and that host's address, or after you have stopped that host's agent"
+            )
+            while not await self._others_have_quorum(presence.LISTEN_SECONDS):  # noqa: ASYNC110
+                await asyncio.sleep(RETRY_SECONDS)
+
+    async def _others_have_quorum(self, seconds: float) -> bool:
         if not self._is_only_voter:
             with suppress(EtcdError, TimeoutError):
-                async with asyncio.timeout(presence.LISTEN_SECONDS - self.port.age):
-                    await self._store.members()
-                    return
-        await asyncio.sleep(presence.LISTEN_SECONDS - self.port.age)
+                async with asyncio.timeout(seconds):
+                    return bool(await self._store.members())
+        return False
 
     async def stop(self) -> None:
         for task in self._announcing:
@@ -268,6 +280,7 @@ class MemberHost:
         log.warning("the member starts again as the only one of the cluster")
         await self._tasks.stop(self._supervising)
         self.supervisor.force_new_cluster()
+        self.port.later_restore.outlive()
         self._supervising = self._tasks.start(self._supervise())
         async with asyncio.timeout(RESTART_SECONDS):
             while True:
