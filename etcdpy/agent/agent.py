@@ -28,7 +28,7 @@ from etcdpy.agent.protocol.dispatch import Request, ResponseT, Route, anyone, di
 from etcdpy.agent.server_host.member_host import MemberHost, renew_at_start
 from etcdpy.agent.serving_thread import ServingThread
 from etcdpy.agent.starting import Options
-from etcdpy.agent.status import tolerance
+from etcdpy.agent.status import are_backups_stalled, tolerance
 from etcdpy.agent.store import REPORT_TTL, Member, Store
 from etcdpy.agent.tasks import Tasks
 from etcdpy.agent.trust import credentials
@@ -176,10 +176,18 @@ class Agent:
                     for service in services:
                         tasks.start(self._serving.run(partial(service, self._serving_store.v2, self._state.local)))
                     self._start_routines()
-                    await tasks.ended
+                    await self._await_end()
                     await self._control.drain()  # `leave` gets its response
         finally:
             notify("STOPPING=1")
+
+    async def _await_end(self) -> None:
+        try:
+            await self._tasks.ended
+        except Removed:
+            if self._member:
+                await self._member.await_eviction()
+            raise
 
     async def run_to_leave(self, *, force: bool) -> str:
         async with self._serving_thread(), self._tasks:
@@ -492,7 +500,8 @@ class Agent:
 
     async def _handle_remove_host(self, request: commands.RemoveHost, _: None) -> commands.Done:
         async with self._one_command:
-            return commands.Done(await self._require_member().remove_host(request.name, force=request.force))
+            text = await self._require_member().remove_host(request.name, force=request.force)
+            return commands.Done(text + await self._backup_warning())
 
     async def _handle_add_app(self, request: commands.AddApp, _: None) -> commands.AppAdded:
         async with self._one_command:
@@ -500,7 +509,14 @@ class Agent:
 
     async def _handle_remove_app(self, request: commands.RemoveApp, _: None) -> commands.Done:
         async with self._one_command:
-            return commands.Done(await self._require_member().port.apps.remove(request.name))
+            text = await self._require_member().port.apps.remove(request.name)
+            return commands.Done(text + await self._backup_warning())
+
+    async def _backup_warning(self) -> str:
+        with best_effort("can't check the backups", EtcdError):
+            if are_backups_stalled(await self._store.reports()):
+                return " Warning: the backup is stalled, so restoring it may undo this removal."
+        return ""
 
     async def _handle_list_apps(self, request: messages.ListApps, _: None) -> messages.AppList:
         async with self._one_command:
@@ -536,6 +552,8 @@ class Agent:
             )
         if self._member:
             await self._member.stop()
+        if (backup := self._options.backup_dir) and self._member_host:
+            text = f"{text} {backup} still contains the CA key."
         self._directory.clear()
         self._tasks.end()
         log.info("%s", text)

@@ -74,7 +74,7 @@ def restore(
     if aside := epochs.finish_entering(directory, state):
         lines.append(f"The member's previous data is now in {aside}.")
     credentials.renew_own(directory, state, read_pair(directory.authority))
-    return [*lines, *draft.next_steps(state)]
+    return [*lines, *draft.unconfirmed_access(), *draft.next_steps(state)]
 
 
 def _identities(
@@ -111,6 +111,8 @@ def _identity_in(source: Path, tell: Callable[[str], object]) -> list[Identity]:
     for folder in folders:
         if backup.stat().st_mode & stat.S_IWOTH:
             raise AgentError(f"every user can write to {backup}. If you trust its CA, run `chmod 700` on it")
+        if backup.stat().st_mode & stat.S_IWGRP:
+            tell(f"Warning: the group of {backup} could have replaced its CA. Run `chmod 700` on it.")
         if backup.stat().st_mode & folder.stat().st_mode & (stat.S_IXGRP | stat.S_IXOTH):
             tell(f"Warning: other users may be able to read the CA key in {backup}. Run `chmod 700` on it.")
     return [identity.read(folder) for folder in folders]
@@ -159,6 +161,7 @@ class _Draft:
         found = {*here.others, *(host.address for host in self._roster.present if host.id in self._servers)}
         while addresses := found - asked:
             asked |= addresses
+            await asyncio.gather(*(calls.verify_clock(one, self._authority.certificate) for one in addresses))
             greetings = await calls.ask_all(self._scratch, addresses, messages.Hello())
             for address, greeting in greetings.items():
                 self._note(address, greeting)
@@ -240,6 +243,16 @@ class _Draft:
         for prepared, path in files:
             replace_file(path, prepared.read_bytes())
         Roster(directory, self._authority).merge(self._roster.entries)
+
+    def unconfirmed_access(self) -> list[str]:
+        """List who has access if no running agent has added its removals, because the backup may be stale."""
+        hosts = {host.name for host in self._roster.present if host.id != self._id}
+        apps = {grant.name for grant in self._roster.grants if not grant.is_removed}
+        return [
+            f"These {kind} have access: {', '.join(sorted(names))}. If you removed any after the backup, do so again."
+            for kind, names in (("hosts", hosts), ("applications", apps))
+            if names and not self._running
+        ]
 
     def next_steps(self, state: State) -> list[str]:
         lines = [f"Restored the cluster, with {state.name} at {state.address} as its only member. Now start the agent."]

@@ -192,6 +192,12 @@ def _backup(report: Mapping[str, Any]) -> tuple[dict[str, Any], str]:
     return {"age_seconds": age, "stalled": is_stalled}, f"backup: {_printable(note)}"
 
 
+def are_backups_stalled(reports: Mapping[str, Mapping[str, Any]]) -> bool:
+    """Whether agents report backups, and none of them works."""
+    backups = [report["backup"] for report in reports.values() if isinstance(report.get("backup"), dict)]
+    return bool(backups) and all(backup.get("stalled") for backup in backups)
+
+
 def _reported_problems(report: Mapping[str, Any]) -> list[str]:
     problems = report.get("problems")
     return [_printable(text) for text in problems[:MOST_PROBLEMS]] if isinstance(problems, list) else []

@@ -84,6 +84,8 @@ def restore(
     rejoin; if the address is new, give it to them with --join. Existing data is set aside, never deleted. A snapshot
     file contains no CA, so on a new host it locks out all other hosts and applications.
     """
+    if not source:
+        raise click.ClickException("SOURCE '': expected a backup directory or a snapshot file")
     if until is not None and until_revision is not None:
         raise click.ClickException("give either --until or --until-revision")
     with _preparing(directory):

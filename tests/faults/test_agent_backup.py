@@ -39,6 +39,8 @@ def test_status_flags_a_backup_that_hangs_or_fails_and_the_agent_goes_on(hosts, 
         backup.touch()
         first = await hosts.new("first").start(init=True, backup_dir=backup)
         await shows(first, "STALLED, nothing saved yet", stalled=True)
+        await hosts.new("gone").prepare(join=first.address, token=await first.token())
+        assert "may undo this removal" in await first.command("remove", name="gone")
         backup.unlink()
         await shows(first, " s old", stalled=False)
         [process] = [one for one in psutil.Process().children() if str(backup) in one.cmdline()]
@@ -49,6 +51,7 @@ def test_status_flags_a_backup_that_hangs_or_fails_and_the_agent_goes_on(hosts, 
         await shows(first, " s old", stalled=False)
         plain = await hosts.new("plain").start(join=first.address, token=await first.token(), backup_dir=backup)
         await shows(plain, "needs a server host", stalled=True)
+        assert "still contains the CA key" in await first.command("leave", force=True)
 
     hosts.run(scenario())
 

@@ -264,3 +264,19 @@ def test_a_plain_host_gets_a_member_with_a_token_and_loses_it_by_the_members_api
         assert (await host.prepare()).role is Role.PLAIN  # the same token adds no member again
 
     hosts.run(scenario())
+
+
+@pytest.mark.long
+def test_a_learner_that_a_host_added_during_its_removal_is_removed_too(hosts):
+    async def scenario():
+        async def is_alone():
+            return [*await first.members()] == ["first"]
+
+        first, gone = await hosts.first(), hosts.new("gone")
+        await gone.prepare(join=first.address, token=await first.token(member=True))
+        await first.command("remove", name="gone")
+        async with first.store() as store:
+            await store.add_learner(credentials.peer_name(credentials.own_id(gone.directory)))
+        await soon(is_alone)
+
+    hosts.run(scenario())

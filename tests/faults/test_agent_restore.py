@@ -3,6 +3,8 @@
 import asyncio
 import shutil
 import stat
+import threading
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from unittest.mock import patch
 
@@ -16,6 +18,8 @@ from etcdpy.agent.directory import Role
 from etcdpy.agent.errors import AgentError, Superseded
 from etcdpy.agent.protocol import versions
 from etcdpy.agent.trust import credentials
+from etcdpy.agent.trust.roster import Roster
+from etcdpy.base.pki.files import read_pair
 from etcdpy.client import v3
 from etcdpy.recovery.snapshot_file import InvalidSnapshot
 from tests.faults.test_agent_apps import app, are_denied
@@ -53,6 +57,11 @@ async def with_backup(hosts, backup, count):
     servers = [first, *[await hosts.join(f"m{one}", first, member=True) for one in range(1, count)]]
     await first.until(lambda: all_know(servers, servers))
     return servers
+
+
+def ahead_in_restore():
+    is_agent = threading.current_thread() is threading.main_thread()
+    return datetime.now(UTC) + timedelta(days=0 if is_agent else 3)
 
 
 async def notes_at(host, text):
@@ -113,6 +122,8 @@ def test_a_new_host_restores_an_earlier_time_for_the_survivors_but_not_for_the_r
         await first.token(rotate=True)
         new = hosts.new("first")
         assert "still has a quorum" in await refused_restore(new, backup)
+        with patch.object(credentials, "now", ahead_in_restore):
+            assert "Set both clocks" in await refused_restore(new, backup)
         await plain.stop()
         await first.stop()
         assert "has the name plain" in await refused_restore(hosts.new("plain"), backup)
@@ -140,7 +151,9 @@ def test_a_new_host_restores_an_earlier_time_for_the_survivors_but_not_for_the_r
 
 @pytest.mark.long
 @pytest.mark.parametrize("has_own_quorum_first", [False, True])
-def test_an_old_majority_that_was_off_rejoins_and_brings_the_newer_removals(hosts, backup, caplog, has_own_quorum_first):
+def test_an_old_majority_that_was_off_rejoins_and_brings_the_newer_removals(
+    hosts, backup, caplog, has_own_quorum_first
+):
     async def scenario():
         first, *others = await with_backup(hosts, backup, 3)
         plain, removed = await hosts.join("plain", first), await host_and_application(hosts, others[0])
@@ -211,6 +224,30 @@ def test_a_running_survivor_adds_its_removals_to_a_stale_backup_and_rejoins(host
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("is_running", [True, False])
+def test_a_removed_host_that_a_stale_backup_let_in_does_not_take_the_quorum_with_it(hosts, backup, is_running):
+    async def scenario():
+        first, second, gone = await with_backup(hosts, backup, 3)
+        await backed_up(first, backup)
+        await asyncio.gather(*(host.stop() for host in (first, second, gone)))
+        Roster(second.directory, read_pair(second.directory.authority)).remove(credentials.own_id(gone.directory))
+        assert "These hosts have access: m1, m2" in await restore(first, backup)
+        await first.start()
+        await gone.start()
+        await first.until(lambda: all_know([first], [first, gone]))
+        if not is_running:
+            await gone.stop()
+        await second.launch()
+        await first.until(lambda: credentials.revoked_hosts(first.directory))
+        if not is_running:
+            await first.command("remove", name="m2", force=True)
+        await first.until(lambda: all_know([first], [first, second]))
+        await put(second, "works")
+
+    hosts.run(scenario())
+
+
+@pytest.mark.long
 def test_a_snapshot_file_keeps_a_server_hosts_removals_and_gives_a_new_host_a_new_ca(hosts):
     async def scenario():
         first, second = await hosts.members(2)
@@ -252,6 +289,8 @@ def test_a_backup_with_a_foreign_ambiguous_or_damaged_ca_is_refused(hosts, backu
         await (other := hosts.new("other")).prepare(init=True)
         for source in (backup, *backup.glob("000001-*")):
             assert "backup of another cluster" in await refused_restore(other, source)
+        backup.chmod(0o770)
+        assert "could have replaced its CA" in await restore(hosts.new("spare"), backup)
         [folder] = identity.folders_in(backup)
         (folder / identity.FILE).write_text("{}")
         assert "missing or damaged" in await refused_restore(new := hosts.new("new"), backup)

@@ -64,6 +64,10 @@ class Supervisor:
         self._unlisted_since: float | None = None
         self.is_compiled = False
 
+    @property
+    def is_running(self) -> bool:
+        return self._running is not None
+
     def own_member(self, members: Sequence[Member]) -> Member | None:
         return max((one for one in members if one.belongs_to(self._host)), key=lambda one: one.name, default=None)
 

@@ -15,6 +15,8 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
+from cryptography import x509
+
 from cluster.process.log_limit import LogLimit
 from etcdpy.agent.directory import Directory
 from etcdpy.agent.errors import AgentError, Duplicate, InvalidMessage, Removed, Unreachable
@@ -63,23 +65,43 @@ async def ask_local(control: Path, request: Request[ResponseT]) -> ResponseT:
 async def verify_cluster(host: str, token: Token) -> ssl.SSLContext:
     """Fetches the authority, as k3s does, and returns a context that trusts it alone. Only then may the token be
     shown. Raises AgentError."""
-    unverified = _context()
-    unverified.verify_mode = ssl.CERT_NONE
     try:
-        hello = await ask(host, unverified, messages.Hello(), wire.TRANSFER_SECONDS)
-        ahead = timedelta(seconds=round(credentials.now().timestamp() - hello.time))
+        authority, ahead = await _greet_anonymously(host, wire.TRANSFER_SECONDS)
     except Unreachable as error:
         raise Unreachable(f"{error}. {CHECK_JOIN}") from None
     except (InvalidMessage, OverflowError):
         raise AgentError(f"the program at {host} is no agent. {CHECK_JOIN}") from None
-    if credentials.fingerprint(hello.authority.public_key()) != token.authority:
+    if credentials.fingerprint(authority.public_key()) != token.authority:
         raise AgentError(f"the token is not for the cluster at {host}, so it was not sent. Check --join. {GET_ANOTHER}")
+    _refuse_skew(host, ahead)
+    context = _context()
+    context.load_verify_locations(cadata=credentials.text_of(authority))
+    return context
+
+
+async def verify_clock(host: str, authority: x509.Certificate) -> None:
+    """Raise AgentError if an agent of this cluster responds there with another time. With a wrong clock, certificates
+    are invalid, so all other calls would take that agent for stopped."""
+    try:
+        found, ahead = await _greet_anonymously(host, CALL_SECONDS)
+    except (AgentError, OverflowError):
+        return
+    if found == authority:
+        _refuse_skew(host, ahead)
+
+
+async def _greet_anonymously(host: str, seconds: float) -> tuple[x509.Certificate, timedelta]:
+    """Return the CA that the agent claims, and how far this host's clock is ahead of the agent's."""
+    unverified = _context()
+    unverified.verify_mode = ssl.CERT_NONE
+    hello = await ask(host, unverified, messages.Hello(), seconds)
+    return hello.authority, timedelta(seconds=round(credentials.now().timestamp() - hello.time))
+
+
+def _refuse_skew(host: str, ahead: timedelta) -> None:
     if abs(ahead) > CLOCK_SKEW:
         direction = "ahead of" if ahead.total_seconds() > 0 else "behind"
         raise AgentError(f"this host's clock is {abs(ahead)} {direction} that of {host}. Set both clocks, as with NTP")
-    context = _context()
-    context.load_verify_locations(cadata=credentials.text_of(hello.authority))
-    return context
 
 
 async def ask_any(

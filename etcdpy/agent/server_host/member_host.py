@@ -16,7 +16,7 @@ from etcdpy.agent.errors import AgentError
 from etcdpy.agent.member import firewalls
 from etcdpy.agent.member.supervisor import Supervisor
 from etcdpy.agent.problems import Problem, best_effort
-from etcdpy.agent.protocol import messages
+from etcdpy.agent.protocol import calls, messages
 from etcdpy.agent.server_host.agent_port import AgentPort
 from etcdpy.agent.server_host.announcing import Announcer
 from etcdpy.agent.store import Member, Store
@@ -36,6 +36,7 @@ RESTART_SECONDS: Final = 300.0
 POLL_SECONDS: Final = 0.2
 HAND_OVER_SECONDS: Final = 3.0
 RETRY_SECONDS: Final = 1.0
+LAST_VOTE_SECONDS: Final = 20.0
 
 
 def renew_at_start(directory: Directory, state: State) -> None:
@@ -68,9 +69,10 @@ class MemberHost:
         cluster = credentials.fingerprint(self._authority.key.public_key())
         self.supervisor = Supervisor(directory, state, store, cluster)
         self._demoting = Problem("the cluster has removed this host's member, but it can't become a plain host")
+        self._evicting = Problem("can't remove the member of a removed host", is_normal_at_first=True)
         announcer = Announcer(directory, state, self._roster, self.port)
         self.problems = [self._updating_users, self._demoting, self._roster.saving, self.port.later_restore.problem]
-        self.problems += [*self.supervisor.problems, *announcer.problems.values()]
+        self.problems += [self._evicting, *self.supervisor.problems, *announcer.problems.values()]
         self._serving = tasks.start(self.port.serve())
         self._supervising = tasks.start(self._supervise())
         self._watching = tasks.start(self._remove_silent_hosts())
@@ -118,6 +120,24 @@ class MemberHost:
         await self.supervisor.correct_peer_url(members)
         if sum(not member.is_learner for member in members) == 1:
             self._record_address()
+        await self._evict_removed_hosts(members)
+
+    async def _evict_removed_hosts(self, members: Sequence[Member]) -> None:
+        """A host may add its member during its removal, or rejoin a restored cluster that hears of the removal late."""
+        removed = {credentials.peer_name(host.id) for host in self._roster.hosts if not host.is_present}
+        with self._evicting.attempt(EtcdError):
+            for member in members:
+                if member.peer_host in removed and not self._roster.named(member.name):
+                    await self.local.remove(member)
+
+    async def await_eviction(self) -> None:
+        """Keep this removed host's member running for a moment: `_evict_removed_hosts` may need its vote."""
+        if self._state.epoch and self._state.others:
+            await calls.ask_all(self._directory, self._state.others, messages.Leave())
+            with suppress(TimeoutError):
+                async with asyncio.timeout(LAST_VOTE_SECONDS):
+                    while self.supervisor.is_running:  # noqa: ASYNC110
+                        await asyncio.sleep(POLL_SECONDS)
 
     async def reconcile_users(self) -> None:
         """A cluster that never had an application is not even asked."""
@@ -247,6 +267,8 @@ class MemberHost:
         try:
             members = await self._store.members()
         except EtcdError as error:
+            # After a restore, a voter's host may already be removed.
+            hosts = hosts or [host for host in self._roster.hosts if host.name.lower() == name.lower()]
             is_voter = any(
                 host.address in self._state.voters or host.id in self._state.peers.values() for host in hosts
             )
@@ -274,7 +296,8 @@ class MemberHost:
             await self._store.remove(learner)
         await self.reconcile_users()
         log.info("%s was removed", name)
-        return f"{name} was removed, and its certificate is revoked."
+        text = f"{name} was removed, and its certificate is revoked."
+        return f"{text} Its directory and any --backup-dir may still contain the CA key." if theirs else text
 
     async def _force_new_cluster(self) -> list[Member]:
         log.warning("the member starts again as the only one of the cluster")

@@ -60,6 +60,7 @@ def agent(directory, line):
         ("init --name a/b", "--name 'a/b': expected"),
         ("run --backup-dir s3://a/b", "--backup-dir 's3://a/b': URLs are not supported"),
         ("restore a --until never", "--until 'never': "),
+        ("restore ''", "SOURCE '': expected"),
         ("remove a", "no agent is running"),
     ],
 )
