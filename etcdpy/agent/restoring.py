@@ -34,7 +34,7 @@ from etcdpy.recovery.history_choice import THE_END, Until
 from etcdpy.recovery.restore import restore as restore_member
 from etcdpy.recovery.snapshot_file import is_from_etcd, no_progress, read_status
 from etcdpy.server.etcd_files.snapshot.file import Progress
-from etcdpy.server.revision_jump import complete_jump, plan_jump
+from etcdpy.server.revision_jump import clock_bump
 
 
 def restore(
@@ -122,8 +122,7 @@ def _revision_bump(source: Path) -> int:
     """Make the revision of a file in etcd's format jump like any other. With one member, this clock may decide."""
     if not (source.is_file() and is_from_etcd(source)):
         return 0
-    saved = read_status(source).revision
-    return complete_jump(plan_jump(saved), time.time_ns()) - saved
+    return clock_bump(read_status(source).revision, time.time_ns())
 
 
 class _Draft:

@@ -10,6 +10,7 @@ import signal
 import subprocess
 import time
 from contextlib import ExitStack, closing, suppress
+from dataclasses import replace
 from http.client import HTTPConnection
 
 import dns.exception
@@ -210,6 +211,18 @@ def test_with_authentication_an_emptied_and_a_damaged_member_replace_themselves(
             assert etcd.get("/a", quorum=True).value == "1"
         assert "1 of 3 voters may fail" in agent.ask("status")
     assert any(third.directory.data.glob("member.aside-*"))
+
+
+@pytest.mark.long
+def test_a_damaged_member_rejoins_although_all_peers_that_it_knew_are_gone(agents):
+    first = agents("first").start("--init")
+    token = first.ask("token --member")
+    _, third = (agents(name).start("--join", first.address, token=token) for name in ("second", "third"))
+    third.end()
+    for file in third.directory.data.glob("member/wal/*.wal"):
+        file.write_bytes(b"damaged" * 100)
+    third.directory.save(replace(third.directory.joined(), voters=[new_address(), third.address]))
+    third.start().wait_for("this member was replaced")
 
 
 @pytest.mark.long

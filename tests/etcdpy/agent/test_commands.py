@@ -30,7 +30,7 @@ def _process_stays_as_it_is(monkeypatch):
 
 
 def agent(directory, line):
-    return CliRunner().invoke(commands, ["agent", *line.split(), "--dir", str(directory)], catch_exceptions=False)
+    return CliRunner().invoke(commands, ["agent", *shlex.split(line), "--dir", str(directory)], catch_exceptions=False)
 
 
 @pytest.mark.parametrize(
