@@ -384,6 +384,8 @@ class Agent:
             await member.maintain(self._members)
         elif member and not self._health.is_lost and member.port.age > MEMBER_START_SECONDS:
             self._cut_off.report(await member.why_cut_off())
+            async with self._one_command:  # commands also stop and start the member
+                await member.update_peers()
 
     async def _restart_if_moved(self) -> None:
         state, options = self._state, self._options

@@ -217,12 +217,16 @@ def test_with_authentication_an_emptied_and_a_damaged_member_replace_themselves(
 def test_a_damaged_member_rejoins_although_all_peers_that_it_knew_are_gone(agents):
     first = agents("first").start("--init")
     token = first.ask("token --member")
-    _, third = (agents(name).start("--join", first.address, token=token) for name in ("second", "third"))
-    third.end()
+    second, third = (agents(name).start("--join", first.address, token=token) for name in ("second", "third"))
+    for agent in (third, second, first):
+        agent.end()
     for file in third.directory.data.glob("member/wal/*.wal"):
         file.write_bytes(b"damaged" * 100)
     third.directory.save(replace(third.directory.joined(), voters=[new_address(), third.address]))
-    third.start().wait_for("this member was replaced")
+    third.launch().wait_for("must be replaced")
+    first.launch()
+    second.launch()
+    third.wait_for("is ready at")
 
 
 @pytest.mark.long

@@ -16,15 +16,16 @@ CONNECT_SECONDS: Final = 1.5
 
 async def probe(state: State, targets: Collection[str]) -> dict[str, bool]:
     """Whether this host reaches the peer port at each address."""
+    attempts = (connects(state.route_to(address), addresses.PEER_PORT) for address in targets)
+    return dict(zip(targets, await asyncio.gather(*attempts), strict=True))
 
-    async def connects(address: str) -> bool:
-        try:
-            (await aio.connect(look_up(state.route_to(address)), addresses.PEER_PORT, CONNECT_SECONDS)).close()
-        except OSError:
-            return False
-        return True
 
-    return dict(zip(targets, await asyncio.gather(*map(connects, targets)), strict=True))
+async def connects(address: str, port: int) -> bool:
+    try:
+        (await aio.connect(look_up(address), port, CONNECT_SECONDS)).close()
+    except OSError:
+        return False
+    return True
 
 
 def blocked(probes: Mapping[str, Mapping[str, bool]]) -> list[tuple[str, str]]:

@@ -20,10 +20,11 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
-from etcdpy.agent import presence
+from etcdpy.agent import addresses, presence
 from etcdpy.agent.addresses import peer_url
 from etcdpy.agent.directory import Directory, Role, State
 from etcdpy.agent.errors import AgentError
+from etcdpy.agent.member import firewalls
 from etcdpy.agent.member.process import flags_of, run_member, would_be_compiled
 from etcdpy.agent.problems import Problem
 from etcdpy.agent.protocol import versions
@@ -62,6 +63,7 @@ class Supervisor:
         self._forces_new_cluster = False
         self._running: asyncio.Timeout | None = None
         self._unlisted_since: float | None = None
+        self._listed_peers: set[str] = set()
         self.is_compiled = False
 
     @property
@@ -80,6 +82,7 @@ class Supervisor:
         clock, backoff = asyncio.get_running_loop().time, FIRST_BACKOFF_SECONDS
         while True:
             others = {*await self._ensure_listed(), *self._state.others} - {self._state.address}
+            self._listed_peers = others
             peers = {f"_{number}": peer_url(address) for number, address in enumerate(sorted(others))}
             flags = flags_of(self._directory, self._state, peers, self._cluster, self._peer_host)
             if self._forces_new_cluster:
@@ -115,6 +118,13 @@ class Supervisor:
             self._unlisted_since = now
         elif now - self._unlisted_since >= UNLISTED_SECONDS and self._running and not self._running.expired():
             self._running.reschedule(now)
+
+    async def needs_current_peers(self) -> bool:
+        """Whether the member may be waiting to rejoin, with an outdated `--initial-cluster`. It trusts only the peers
+        in that list, and keeps its client port closed meanwhile."""
+        state = self._state
+        is_outdated = not self._listed_peers.issuperset({*state.voters} - {state.address})
+        return self.is_running and is_outdated and not await firewalls.connects(state.local, addresses.CLIENT_PORT)
 
     async def _is_unlisted(self) -> bool:
         """False without a quorum, which may need this very member."""

@@ -165,6 +165,13 @@ class MemberHost:
             return f"unless it is still copying the data, {firewalls.cure('the other members', own)}"
         return "it doesn't listen. Its own lines in this log say why"
 
+    async def update_peers(self) -> None:
+        """Restart a member that is down, if it can't rejoin with the peers that it was started with."""
+        if await self.supervisor.needs_current_peers():
+            log.info("restarting the member with the current list of peers")
+            await self._tasks.stop(self._supervising)
+            self._supervising = self._tasks.start(self._supervise())
+
     async def _supervise(self) -> None:
         await self._listen_before_starting()
         if self._tasks.ended.done():
