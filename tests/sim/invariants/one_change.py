@@ -58,7 +58,11 @@ class OneChange:
         self._check_removed(member, index, set(before.voters + before.learners), after)
 
     def restored(self, member: Any, snapshot: Any) -> None:
-        if snapshot.index > 0:  # a joining member knows the others, but raft doesn't yet
+        if snapshot.index == 0:  # a joining member knows the others, but raft doesn't yet
+            return
+        self._check_membership(member, snapshot.conf_state)
+        pending = member.raw._raft.log.unstable.snapshot
+        if pending in (None, snapshot):  # otherwise, raft has adopted a newer snapshot that arrived during the save
             self._check_membership(member, member.raw.conf_state)
 
     def _check_membership(self, member: Any, current: ConfState) -> None:
