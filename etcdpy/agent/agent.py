@@ -39,6 +39,8 @@ from etcdpy.registry.formats import SERVICES
 from etcdpy.registry.monitoring import Metric, Monitor
 from etcdpy.registry.sweeping import Sweeper
 from etcdpy.server.monitoring.health_socket import serve_health
+from etcdpy.server.process.free_memory import FreeMemory
+from etcdpy.server.process.system import resident_bytes
 from etcdpy.server.process.systemd import notify
 
 log = logging.getLogger(__name__)
@@ -364,8 +366,9 @@ class Agent:
         return True
 
     async def _keep_up(self) -> None:
-        contacted_at = -math.inf
+        contacted_at, free_memory = -math.inf, FreeMemory(self._clock)
         while True:
+            free_memory.check(resident_bytes)
             await self._restart_if_moved()
             try:
                 await self._renew()
