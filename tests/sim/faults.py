@@ -268,7 +268,8 @@ class Faults:
         member = self._running(random)
         if member is None or not self._world.churn.may_lose_one():
             return
-        ending = random.choice(("", str(SnapshotName.of(member.files.storage.last_snapshot))))
+        newest_log = max(path for path in member.disk.durable_paths() if path.endswith(".wal"))
+        ending = random.choice(("", str(SnapshotName.of(member.files.storage.last_snapshot)), newest_log))
         self._stop(member, random, power=True)
         if member.state == DOWN:
             member.read_disk_again()
