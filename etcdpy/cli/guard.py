@@ -9,8 +9,15 @@ import contextlib
 import os
 import signal
 import sys
+import time
+from collections.abc import Iterator
+from typing import Final
 
-from etcdpy.cli.system import children
+from etcdpy.cli.system import children, is_busy
+
+STOP_SECONDS: Final = 1.0
+"""A process that waits for a hanging disk never stops."""
+POLL_SECONDS: Final = 0.001
 
 
 def signal_tree(pid: int, number: int) -> list[int]:
@@ -19,11 +26,21 @@ def signal_tree(pid: int, number: int) -> list[int]:
     descendants: list[int] = []
     with contextlib.suppress(ProcessLookupError, PermissionError):
         os.kill(pid, signal.SIGSTOP)
-        for child in children(pid):
+        for child in _children_until_stopped(pid):
             descendants += [child, *signal_tree(child, number)]
         os.kill(pid, number)
         os.kill(pid, signal.SIGCONT)
     return descendants
+
+
+def _children_until_stopped(pid: int) -> Iterator[int]:
+    """Yield each child once. SIGSTOP is asynchronous, so a fork that is under way can still add one."""
+    known = children(pid)
+    yield from known
+    deadline = time.monotonic() + STOP_SECONDS
+    while is_busy(pid) and time.monotonic() < deadline:
+        time.sleep(POLL_SECONDS)
+    yield from (child for child in children(pid) if child not in known)
 
 
 def main() -> None:

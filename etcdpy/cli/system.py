@@ -89,15 +89,26 @@ def children(pid: int) -> list[int]:
 
 def start_time(pid: int) -> bytes | None:
     """Tells a process from a later one with the same id. None if it has ended."""
+    state, started = _status(pid)
+    return None if state == b"Z" else started
+
+
+def is_busy(pid: int) -> bool:
+    """Whether the process is running, or in an uninterruptible system call."""
+    return _status(pid)[0] in (b"R", b"D", b"U")
+
+
+def _status(pid: int) -> tuple[bytes, bytes]:
+    """Return the letter of the process's state, which is Z if it has ended, and its start time."""
     if not _has_proc():
         state, *started = _ps("-p", str(pid), "-o", "stat=", "-o", "lstart=").split() or [b"Z"]
-        return None if state.startswith(b"Z") else b" ".join(started)
+        return state[:1], b" ".join(started)
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             state, *fields = file.read().rpartition(b")")[2].split()
     except OSError:
-        return None
-    return None if state == b"Z" else fields[18]  # `starttime` in proc_pid_stat(5)
+        return b"Z", b""
+    return state, fields[18]  # `starttime` in proc_pid_stat(5)
 
 
 def _has_proc() -> bool:
