@@ -46,3 +46,6 @@ def _children_until_stopped(pid: int) -> Iterator[int]:
 def main() -> None:
     if watched := sys.stdin.read():
         signal_tree(int(watched), signal.SIGKILL)
+        # Without a terminal, the command leads a process group, which includes descendants whose parent has exited.
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.killpg(int(watched), signal.SIGKILL)

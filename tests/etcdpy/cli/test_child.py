@@ -111,6 +111,13 @@ def test_the_command_and_its_children_end_when_the_program_is_killed() -> None:
     assert process.returncode == -signal.SIGKILL
 
 
+def test_an_orphaned_descendant_ends_when_the_program_is_killed() -> None:
+    words = [*RUN, "sh", "-c", "trap '' HUP; (sleep 60 &); kill -9 $PPID; sleep 60"]
+    with subprocess.Popen(words, stdout=subprocess.PIPE, start_new_session=True) as process:
+        process.communicate(timeout=20)  # until all processes have closed the pipe
+    assert process.returncode == -signal.SIGKILL
+
+
 def test_the_command_has_the_standard_streams() -> None:
     ended = subprocess.run([*RUN, "sh", "-c", "cat; echo oops >&2"], input="hello", capture_output=True, text=True)
     assert (ended.stdout, ended.stderr, ended.returncode) == ("hello", "oops\n", 0)
