@@ -111,8 +111,13 @@ def test_the_command_and_its_children_end_when_the_program_is_killed() -> None:
     assert process.returncode == -signal.SIGKILL
 
 
-def test_an_orphaned_descendant_ends_when_the_program_is_killed() -> None:
-    words = [*RUN, "sh", "-c", "trap '' HUP; (sleep 60 &); kill -9 $PPID; sleep 60"]
+@pytest.mark.parametrize(
+    "script",
+    ["(sleep 60 &); kill -9 $PPID; sleep 60", 'setsid sh -c "kill -9 $PPID; exec sleep 60"; exit'],
+    ids=["orphaned", "in its own session"],
+)
+def test_a_detached_descendant_ends_when_the_program_is_killed(script: str) -> None:
+    words = [*RUN, "sh", "-c", f"trap '' HUP; {script}"]
     with subprocess.Popen(words, stdout=subprocess.PIPE, start_new_session=True) as process:
         process.communicate(timeout=20)  # until all processes have closed the pipe
     assert process.returncode == -signal.SIGKILL
