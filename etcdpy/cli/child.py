@@ -102,9 +102,15 @@ class Child:
     def stop(self) -> None:
         """Ends the command and its descendants, also those that outlive it."""
         deadline = time.monotonic() + GRACE_SECONDS
-        descendants = {pid: system.start_time(pid) for pid in guard.signal_tree(self.pid, signal.SIGTERM)}
+        descendants = {pid: system.start_time(pid) for pid in guard.signal_command(self.pid, signal.SIGTERM)}
         if self.wait(GRACE_SECONDS) is None:
             guard.signal_tree(self.pid, signal.SIGKILL)
+        while system.group_members(self.pid):  # the group's ID is not reused while it has members
+            if time.monotonic() >= deadline:
+                guard.signal_command(self.pid, signal.SIGKILL)
+                guard.kill_group(self.pid)
+                break
+            time.sleep(LOOK_EVERY_SECONDS)
         for pid, started in descendants.items():
             while started and system.start_time(pid) == started:  # else another process may have its id now
                 if time.monotonic() >= deadline:

@@ -13,11 +13,29 @@ import time
 from collections.abc import Iterator
 from typing import Final
 
-from etcdpy.cli.system import children, is_busy
+from etcdpy.cli.system import children, group_members, is_busy
 
 STOP_SECONDS: Final = 1.0
 """A process that waits for a hanging disk never stops."""
 POLL_SECONDS: Final = 0.001
+
+
+def signal_command(pid: int, number: int) -> list[int]:
+    """Signal a command and its descendants, and return the descendants. Without a terminal, the command leads a process
+    group, which also identifies the orphans: descendants whose parent has exited."""
+    members = group_members(pid)
+    descendants: list[int] = []
+    for member, parent in members.items():
+        if member != pid and parent not in members:
+            descendants += [member, *signal_tree(member, number)]
+    # The command is last: when it exits, the kernel sends SIGHUP to its group if a member is stopped.
+    return descendants + signal_tree(pid, number)
+
+
+def kill_group(pid: int) -> None:
+    """Kill the command's process group atomically, so that no member escapes by forking."""
+    with contextlib.suppress(ProcessLookupError, PermissionError):
+        os.killpg(pid, signal.SIGKILL)
 
 
 def signal_tree(pid: int, number: int) -> list[int]:
@@ -45,7 +63,5 @@ def _children_until_stopped(pid: int) -> Iterator[int]:
 
 def main() -> None:
     if watched := sys.stdin.read():
-        signal_tree(int(watched), signal.SIGKILL)
-        # Without a terminal, the command leads a process group, which includes descendants whose parent has exited.
-        with contextlib.suppress(ProcessLookupError, PermissionError):
-            os.killpg(int(watched), signal.SIGKILL)
+        signal_command(int(watched), signal.SIGKILL)
+        kill_group(int(watched))

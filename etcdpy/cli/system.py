@@ -87,6 +87,15 @@ def children(pid: int) -> list[int]:
     return found
 
 
+def group_members(group: int) -> dict[int, int]:
+    """Map each live process of a process group to its parent."""
+    if _has_proc():
+        rows = [[pid.encode(), *_stat(int(pid))[:3]] for pid in os.listdir("/proc") if pid.isdigit()]
+    else:
+        rows = [line.split() for line in _ps("-A", "-opid=", "-ostat=", "-oppid=", "-opgid=").splitlines()]
+    return {int(row[0]): int(row[2]) for row in rows if row[3:] == [b"%d" % group] and not row[1].startswith(b"Z")}
+
+
 def start_time(pid: int) -> bytes | None:
     """Tells a process from a later one with the same id. None if it has ended."""
     state, started = _status(pid)
@@ -103,12 +112,17 @@ def _status(pid: int) -> tuple[bytes, bytes]:
     if not _has_proc():
         state, *started = _ps("-p", str(pid), "-o", "stat=", "-o", "lstart=").split() or [b"Z"]
         return state[:1], b" ".join(started)
+    fields = _stat(pid)
+    return (fields[0], fields[19]) if fields else (b"Z", b"")
+
+
+def _stat(pid: int) -> list[bytes]:
+    """Return the fields of proc_pid_stat(5) from `state` on, or none if the process has ended."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
-            state, *fields = file.read().rpartition(b")")[2].split()
+            return file.read().rpartition(b")")[2].split()
     except OSError:
-        return b"Z", b""
-    return state, fields[18]  # `starttime` in proc_pid_stat(5)
+        return []
 
 
 def _has_proc() -> bool:

@@ -68,3 +68,11 @@ def test_the_descendants_end_when_the_program_is_killed(mac):
         assert process.stdout.readline() == "ready\n"
         process.kill()
         assert process.communicate(timeout=60)[0] == ""
+
+
+@needs_ps
+def test_an_orphan_is_stopped_with_the_command(mac):
+    command = ("sh", "-c", "trap '' TERM HUP; (sleep 100 &); echo ready; exec sleep 100")
+    with mac.start(sys.executable, "-c", STOPPING, *command, stdin=subprocess.PIPE, start_new_session=True) as process:
+        assert process.stdout.readline() == "ready\n"
+        assert process.communicate("\n", timeout=60)[0] == "137\n"

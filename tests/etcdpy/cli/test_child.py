@@ -191,6 +191,23 @@ def test_a_descendant_that_outlives_a_stopped_command_gets_the_same_time_to_end(
         assert output in [f"{last_words}{code}\n" for code in codes]
 
 
+@pytest.mark.parametrize(
+    ("grace", "trap", "last_words"),
+    [("0.01", "", []), ("60", "sleep 0.1; echo bye; exit", ["bye"]), ("0.2", "sleep 60 & exit", [])],
+    ids=["ignores SIGTERM", "shuts down gracefully", "leaves another orphan"],
+)
+def test_an_orphan_is_stopped_with_the_command(grace: str, trap: str, last_words: list[str]) -> None:
+    worker = f"trap '{trap}' TERM; sh -c 'echo ready; exec sleep 60'; exit"
+    script = '(sh -c "$0" &); echo ready; exec sleep 60'
+    words = [sys.executable, "-c", STOPPING_SOON, grace, "sh", "-c", script, worker]
+    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, start_new_session=True) as process:
+        assert process.stdout is not None
+        assert [process.stdout.readline(), process.stdout.readline()] == ["ready\n"] * 2
+        process.send_signal(signal.SIGUSR1)
+        output, _ = process.communicate(timeout=20)  # until all processes have closed the pipe
+    assert (output.split()[:-1], process.returncode) == (last_words, 0)
+
+
 def test_only_signals_that_the_user_ignores_are_ignored() -> None:
     """`nohup` ignores SIGHUP. Python ignores SIGPIPE for itself."""
     words = ["nohup", *RUN, "grep", "SigIgn", "/proc/self/status"]
