@@ -90,33 +90,36 @@ class Child:
         """Returns the exit code as in a shell, or None if the command still runs after this time."""
         deadline = time.monotonic() + seconds
         while self._code is None and not self._collect_exit_code():
-            received = self._signals.receive(max(deadline - time.monotonic(), 0.0))
-            if received is None:
+            if not self._forward_signal(max(deadline - time.monotonic(), 0.0)):
                 return None
-            if received.number != signal.SIGCHLD and not received.is_from_terminal:
-                os.kill(self.pid, received.number)
-            if received.number == signal.SIGTERM:
-                self.leaves.set()
         return self._code
 
     def stop(self) -> None:
-        """Ends the command and its descendants, also those that outlive it."""
+        """Ends the command and its descendants, also those that outlive it. The command is reaped last, which keeps
+        its ID reserved and the guard running."""
         deadline = time.monotonic() + GRACE_SECONDS
-        descendants = {pid: system.start_time(pid) for pid in guard.signal_command(self.pid, signal.SIGTERM)}
-        if self.wait(GRACE_SECONDS) is None:
-            guard.signal_tree(self.pid, signal.SIGKILL)
-        while system.group_members(self.pid):  # the group's ID is not reused while it has members
+        started = {pid: system.start_time(pid) for pid in (self.pid, *guard.signal_tree(self.pid, signal.SIGTERM))}
+
+        def survivors() -> list[int]:
+            return [pid for pid, start in started.items() if start and system.start_time(pid) == start]
+
+        while survivors() or system.group_members(self.pid) or self.wait(0) is None:
             if time.monotonic() >= deadline:
-                guard.signal_command(self.pid, signal.SIGKILL)
-                guard.kill_group(self.pid)
-                break
-            time.sleep(LOOK_EVERY_SECONDS)
-        for pid, started in descendants.items():
-            while started and system.start_time(pid) == started:  # else another process may have its id now
-                if time.monotonic() >= deadline:
+                for pid in (self.pid, *survivors()):
                     guard.signal_tree(pid, signal.SIGKILL)
-                    break
-                time.sleep(LOOK_EVERY_SECONDS)
+                return
+            self._forward_signal(LOOK_EVERY_SECONDS)
+
+    def _forward_signal(self, seconds: float) -> bool:
+        """Pass the next signal on to the command. Return False if none arrives in this time."""
+        received = self._signals.receive(seconds)
+        if received is None:
+            return False
+        if received.number != signal.SIGCHLD and not received.is_from_terminal:
+            os.kill(self.pid, received.number)
+        if received.number == signal.SIGTERM:
+            self.leaves.set()
+        return True
 
     def _collect_exit_code(self) -> bool:
         """Returns False if the command still runs."""

@@ -5,12 +5,11 @@ descendants."""
 
 from __future__ import annotations
 
-import contextlib
 import os
 import signal
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from etcdpy.cli.system import children, group_members, is_busy
@@ -20,35 +19,40 @@ STOP_SECONDS: Final = 1.0
 POLL_SECONDS: Final = 0.001
 
 
-def signal_command(pid: int, number: int) -> list[int]:
-    """Signal a command and its descendants, and return the descendants. Without a terminal, the command leads a process
-    group, which also identifies the orphans: descendants whose parent has exited."""
-    members = group_members(pid)
-    descendants: list[int] = []
-    for member, parent in members.items():
-        if member != pid and parent not in members:
-            descendants += [member, *signal_tree(member, number)]
-    # The command is last: when it exits, the kernel sends SIGHUP to its group if a member is stopped.
-    return descendants + signal_tree(pid, number)
-
-
-def kill_group(pid: int) -> None:
-    """Kill the command's process group atomically, so that no member escapes by forking."""
-    with contextlib.suppress(ProcessLookupError, PermissionError):
-        os.killpg(pid, signal.SIGKILL)
-
-
 def signal_tree(pid: int, number: int) -> list[int]:
-    """Sends a signal to a process and its descendants. They are stopped meanwhile, so that they start no new ones.
-    Returns the descendants."""
-    descendants: list[int] = []
-    with contextlib.suppress(ProcessLookupError, PermissionError):
-        os.kill(pid, signal.SIGSTOP)
-        for child in _children_until_stopped(pid):
-            descendants += [child, *signal_tree(child, number)]
-        os.kill(pid, number)
-        os.kill(pid, signal.SIGCONT)
-    return descendants
+    """Signal a process and its descendants, and return the descendants. If the process leads a process group, as a
+    command without a terminal does, that includes the group's orphans.
+
+    All are stopped before the first is signalled, so that none can fork, or react to the exit of another."""
+    stopped: list[int] = []
+
+    def stop(one: int) -> None:
+        if one not in stopped and _send(os.kill, one, signal.SIGSTOP):
+            stopped.append(one)
+            for child in _children_until_stopped(one):
+                stop(child)
+
+    leads_group = _send(os.killpg, pid, signal.SIGSTOP)
+    stop(pid)
+    for member in group_members(pid) if leads_group else ():
+        stop(member)
+    # Parents come last: when one exits, the kernel can send SIGHUP to a group that still has stopped members.
+    for one in reversed(stopped):
+        _send(os.kill, one, number)
+    for one in reversed(stopped):
+        _send(os.kill, one, signal.SIGCONT)
+    if leads_group:
+        _send(os.killpg, pid, signal.SIGCONT)  # in case a member couldn't be listed
+    return [one for one in stopped if one != pid]
+
+
+def _send(kill: Callable[[int, int], None], target: int, number: int) -> bool:
+    """Return False if the target has exited or belongs to another user."""
+    try:
+        kill(target, number)
+    except (ProcessLookupError, PermissionError):
+        return False
+    return True
 
 
 def _children_until_stopped(pid: int) -> Iterator[int]:
@@ -63,5 +67,4 @@ def _children_until_stopped(pid: int) -> Iterator[int]:
 
 def main() -> None:
     if watched := sys.stdin.read():
-        signal_command(int(watched), signal.SIGKILL)
-        kill_group(int(watched))
+        signal_tree(int(watched), signal.SIGKILL)

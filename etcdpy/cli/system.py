@@ -87,13 +87,13 @@ def children(pid: int) -> list[int]:
     return found
 
 
-def group_members(group: int) -> dict[int, int]:
-    """Map each live process of a process group to its parent."""
+def group_members(group: int) -> list[int]:
+    """Return the live processes of a process group."""
     if _has_proc():
-        rows = [[pid.encode(), *_stat(int(pid))[:3]] for pid in os.listdir("/proc") if pid.isdigit()]
-    else:
-        rows = [line.split() for line in _ps("-A", "-opid=", "-ostat=", "-oppid=", "-opgid=").splitlines()]
-    return {int(row[0]): int(row[2]) for row in rows if row[3:] == [b"%d" % group] and not row[1].startswith(b"Z")}
+        stats = ((int(pid), _stat(int(pid))) for pid in os.listdir("/proc") if pid.isdigit())
+        return [pid for pid, fields in stats if fields and int(fields[2]) == group and fields[0] != b"Z"]
+    rows = (line.split() for line in _ps("-A", "-o", "pid=", "-o", "pgid=", "-o", "stat=").splitlines())
+    return [int(pid) for pid, pgid, state in rows if int(pgid) == group and not state.startswith(b"Z")]
 
 
 def start_time(pid: int) -> bytes | None:

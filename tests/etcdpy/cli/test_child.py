@@ -208,6 +208,31 @@ def test_an_orphan_is_stopped_with_the_command(grace: str, trap: str, last_words
     assert (output.split()[:-1], process.returncode) == (last_words, 0)
 
 
+def test_a_stopped_command_does_not_continue_after_its_orphan_closes_a_pipe(tmp_path: Path) -> None:
+    """It would take the truncated input for complete. The other orphans lengthen the time for that."""
+    script = """
+        mkfifo pipe; (sleep 60 >pipe &); for i in $(seq 20); do (sh -c 'sleep 60; exit' &); done
+        (echo ready; read line; echo next step) <pipe; exit
+    """
+    words = [sys.executable, "-c", STOPPING_SOON, "10", "sh", "-c", script]
+    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, start_new_session=True, cwd=tmp_path) as process:
+        assert process.stdout is not None
+        assert process.stdout.readline() == "ready\n"
+        process.send_signal(signal.SIGUSR1)
+        assert process.communicate(timeout=20)[0] == "143\n"
+
+
+def test_an_orphan_ends_when_the_program_is_killed_during_the_grace_period() -> None:
+    worker = "trap 'sleep 0.1; kill -9 $0; exec sleep 60' TERM; sh -c 'echo ready; exec sleep 60'; exit"
+    words = [sys.executable, "-c", STOPPING_SOON, "60", "sh", "-c", 'sh -c "$0" $PPID; exit', worker]
+    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, start_new_session=True) as process:
+        assert process.stdout is not None
+        assert process.stdout.readline() == "ready\n"
+        process.send_signal(signal.SIGUSR1)
+        process.communicate(timeout=20)  # until all processes have closed the pipe
+    assert process.returncode == -signal.SIGKILL
+
+
 def test_only_signals_that_the_user_ignores_are_ignored() -> None:
     """`nohup` ignores SIGHUP. Python ignores SIGPIPE for itself."""
     words = ["nohup", *RUN, "grep", "SigIgn", "/proc/self/status"]

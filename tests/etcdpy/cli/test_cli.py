@@ -199,6 +199,10 @@ def test_a_mirror_takes_only_hidden_keys_as_hidden(key: str) -> None:
     assert (done.exit_code, "is no hidden key" in done.stderr) == (2, True)
 
 
+def no_group(*_: int) -> None:
+    raise ProcessLookupError
+
+
 def test_a_process_cannot_start_others_while_its_tree_gets_a_signal(monkeypatch: pytest.MonkeyPatch) -> None:
     """Here, one of its children has just ended."""
     sent: list[tuple[int, int]] = []
@@ -208,17 +212,17 @@ def test_a_process_cannot_start_others_while_its_tree_gets_a_signal(monkeypatch:
             raise ProcessLookupError
         sent.append((pid, number))
 
-    monkeypatch.setattr("etcdpy.cli.guard.os", SimpleNamespace(kill=kill))
+    monkeypatch.setattr("etcdpy.cli.guard.os", SimpleNamespace(kill=kill, killpg=no_group))
     monkeypatch.setattr("etcdpy.cli.guard.children", lambda pid: [11, 12] if pid == 10 else [])
     signal_tree(10, SIGTERM)
-    assert sent == [(10, SIGSTOP), (12, SIGSTOP), (12, SIGTERM), (12, SIGCONT), (10, SIGTERM), (10, SIGCONT)]
+    assert sent == [(10, SIGSTOP), (12, SIGSTOP), (12, SIGTERM), (10, SIGTERM), (12, SIGCONT), (10, SIGCONT)]
 
 
 def test_a_child_whose_fork_was_under_way_gets_the_signal_too(monkeypatch: pytest.MonkeyPatch) -> None:
     """SIGSTOP takes effect only when the process leaves its system call."""
     sent: list[tuple[int, int]] = []
     forking = [True, True]
-    monkeypatch.setattr("etcdpy.cli.guard.os", SimpleNamespace(kill=lambda *signalled: sent.append(signalled)))
+    monkeypatch.setattr("etcdpy.cli.guard.os", SimpleNamespace(kill=lambda *call: sent.append(call), killpg=no_group))
     monkeypatch.setattr("etcdpy.cli.guard.is_busy", lambda _: forking and forking.pop())
     monkeypatch.setattr("etcdpy.cli.guard.children", lambda pid: [11] if pid == 10 and not forking else [])
     assert signal_tree(10, SIGTERM) == [11]
