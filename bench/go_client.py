@@ -35,7 +35,7 @@ KINDS = {
     "watch": Kind("open and cancel a watch on an open stream", "watch"),
     "keys": Kind("list 10,000 keys with keys_only", "keys", callers=4, keys=10_000),
     "lease": Kind("grant and revoke a lease", "lease"),
-    "lock": Kind("take turns at one lock", "lock", callers=100),
+    "lock": Kind("contended lock", "lock", callers=100),
     "alone": Kind("Put", "put", callers=1),
     "alone_range": Kind("linearizable Range of one key", "range", callers=1),
     "connect": Kind("a new connection for each Range", "connect", callers=CONNECTIONS),

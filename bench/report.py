@@ -45,7 +45,7 @@ def _head(result: Result) -> Iterator[str]:
 def _table(result: Result) -> Iterator[str]:
     yield "Each ratio is etcdpy's figure divided by etcd's. A dash means that there is no measurement or ratio."
     yield ""
-    yield f"| workload | etcd {result.versions[ETCD]} | etcdpy {result.versions[ETCDPY]} | ratio | better is |"
+    yield f"| workload | etcd | etcdpy {result.versions[ETCDPY]} | ratio | better is |"
     yield "|---|---:|---:|---:|---|"
     for row_result in result.row_results():
         yield _line(row_result)

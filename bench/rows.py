@@ -148,9 +148,9 @@ def _go_client_rows() -> Iterator[Row]:
     goals = {"keep_alive": 0.55, "watch": 1.2, "keys": 1.2, "lock": 1.1, "alone": 1.2, "alone_range": 1.2}
     goals |= {"connect": 0.8, "large": 1.4}
     for name, kind in go_client.KINDS.items():
-        callers = f"{kind.callers} callers" if kind.callers > 1 else "one caller"
+        callers = f"{kind.callers} clients" if kind.callers > 1 else "one client"
         yield Row(f"Go client: {kind.title}, {callers}", f"go.{name}.rate", "/s", at_least(goals.get(name, 2)))
-    work = f"Go client: Put, one caller with {PAUSE_MS} ms between puts"
+    work = f"Go client: Put, one client with {PAUSE_MS} ms between puts"
     yield Row(f"{work}, p50", "go.pausing.p50.ms", "ms", at_most(1))
     yield Row(f"{work}, CPU time of all members", "go.pausing.members.µs", "µs", at_most(1))
     yield Row("Go client: KeepAliveOnce, against Put", "go.keep_alive.held.part", "", at_least(1, against_etcd=False))
@@ -212,7 +212,7 @@ def _large_rows(scale: Scale) -> Iterator[Row]:
         ("a killed follower answers a linearizable read", "restart.s", "s", at_most(1)),
         ("etcdctl snapshot save", "backup.s", "s", at_most(1.5)),
         (f"CPU time of all members for a write, at {large.SLOW}/s", "cpu.ms", "ms", at_most(0.7)),
-        ("highest rate of writes", "highest.rate", "/s", at_least(2)),
+        ("maximum write throughput", "highest.rate", "/s", at_least(2)),
         ("bytes that reach the disk of one member for a write", "disk.KB", "KB", at_most(1)),
         (f"p99 of a write, at {large.FAST:,}/s", f"{large.FAST}.p99.ms", "ms", at_most(100, against_etcd=False)),
         ("elections", "elections.count", "", at_most(0, against_etcd=False)),

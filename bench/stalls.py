@@ -35,7 +35,7 @@ WORK = {
     "values": "a range of 60 values of 1 MiB",
     "prev_kv": "60 values of 1 MiB are deleted under 8 watches with prev_kv",
     "lease_keys": "128 puts by a user on a lease with 10,000 keys",
-    "leases": "a new leader ends many leases",
+    "leases": "a new leader expires many leases",
 }
 """The figure `stall.NAME.ms` of each one must stay below 100. `stall.deletion.ms` is one command, which is longer."""
 

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import json
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from bench.machine import Machine
 from bench.servers import MEMBERS
-
-CATALOG_GOAL_MS: Final = 1000
 
 
 class Writes(NamedTuple):
@@ -96,9 +94,9 @@ class Result(NamedTuple):
             f"| an instance changes, until the last host knows: median, longest | {times} |",
             f"| {self.vanished:,} instances vanish at once, until the last host knows; the TTL is {self.ttl_seconds} s "
             f"| {self.gone_after_seconds:.1f} s |",
-            f"| living instances that were lost | {self.lost} |",
+            f"| healthy instances that were lost | {self.lost} |",
             f"| hosts that had to read the service again | {self.read_again} |",
-            f"| oldest copy of a host at the end | {self.oldest_seconds:.1f} s |",
+            f"| maximum cache age at the end | {self.oldest_seconds:.1f} s |",
             f"| the leader changed | {'yes' if self.leader_changed else 'no'} |",
         ]
 
@@ -114,18 +112,17 @@ class Result(NamedTuple):
         routed, readers, instances, blocked = self.catalog
         change = f"a change among {instances:,} instances, until {readers:,} blocked readers of"
         return [
-            "| catalog | median, maximum | goal | met |",
-            "|---|---:|---:|---|",
-            _goal_row("a registration, until Traefik routes the first request to it", routed),
-            *(_goal_row(f"{change} `{target}` have it", latency) for target, latency in blocked.items()),
+            "| catalog | median, maximum |",
+            "|---|---:|",
+            _latency_row("a registration, until Traefik routes the first request to it", routed),
+            *(_latency_row(f"{change} `{target}` have it", latency) for target, latency in blocked.items()),
         ]
 
 
-def _goal_row(name: str, latency: Latency | None) -> str:
+def _latency_row(name: str, latency: Latency | None) -> str:
     if latency is None:
-        return f"| {name} | not measured: run `make programs` | {CATALOG_GOAL_MS} ms | |"
-    is_met = "yes" if latency.longest_ms <= CATALOG_GOAL_MS else "no"
-    return f"| {name} | {latency.median_ms:.0f} ms, {latency.longest_ms:.0f} ms | {CATALOG_GOAL_MS} ms | {is_met} |"
+        return f"| {name} | not measured: run `make programs` |"
+    return f"| {name} | {latency.median_ms:.0f} ms, {latency.longest_ms:.0f} ms |"
 
 
 def _row(name: str, phase: Phase) -> str:

@@ -45,7 +45,7 @@ def test_the_report_has_the_leaders_cpu_time_and_the_mean_of_the_go_clients_rati
     ours = {"go.put.rate": 40.0, "go.lock.rate": 10.0, "go.put.leader.µs": 20.0, "go.keep_alive.held.part": 1.0}
     head, _, times = markdown(result(etcd, ours)).partition("The leader's CPU time")
     assert "2 ratios is 2.00" in head
-    assert line(times, "Go client") == "| Go client: Put, 64 callers | 80 µs | 20 µs | 0.25 |"
+    assert line(times, "Go client") == "| Go client: Put, 64 clients | 80 µs | 20 µs | 0.25 |"
 
 
 def test_a_row_that_etcd_wins_is_shown_with_its_spread_and_no_grade() -> None:
