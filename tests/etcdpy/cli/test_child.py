@@ -233,6 +233,17 @@ def test_an_orphan_ends_when_the_program_is_killed_during_the_grace_period() -> 
     assert process.returncode == -signal.SIGKILL
 
 
+def test_a_descendant_in_its_own_session_is_killed_after_the_grace_period() -> None:
+    worker = "trap '' TERM; echo ready; exec sleep 60"
+    words = [sys.executable, "-c", STOPPING_SOON, "0.1", "sh", "-c", 'setsid sh -c "$0"; exit', worker]
+    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, start_new_session=True) as process:
+        assert process.stdout is not None
+        assert process.stdout.readline() == "ready\n"
+        process.send_signal(signal.SIGUSR1)
+        process.communicate(timeout=20)  # until all processes have closed the pipe
+    assert process.returncode == 0
+
+
 def test_only_signals_that_the_user_ignores_are_ignored() -> None:
     """`nohup` ignores SIGHUP. Python ignores SIGPIPE for itself."""
     words = ["nohup", *RUN, "grep", "SigIgn", "/proc/self/status"]
