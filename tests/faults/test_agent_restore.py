@@ -17,8 +17,8 @@ from etcdpy.agent.backup import identity
 from etcdpy.agent.directory import Role
 from etcdpy.agent.errors import AgentError, Superseded
 from etcdpy.agent.protocol import versions
-from etcdpy.agent.trust import credentials
-from etcdpy.agent.trust.roster import Roster
+from etcdpy.agent.trust import credentials, entries
+from etcdpy.agent.trust.roster import JUST_REMOVED, Roster
 from etcdpy.base.pki.files import read_pair
 from etcdpy.client import v3
 from etcdpy.recovery.snapshot_file import InvalidSnapshot
@@ -224,13 +224,16 @@ def test_a_running_survivor_adds_its_removals_to_a_stale_backup_and_rejoins(host
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("is_running", [True, False])
-def test_a_removed_host_that_a_stale_backup_let_in_does_not_take_the_quorum_with_it(hosts, backup, is_running):
+@pytest.mark.parametrize(("is_running", "name"), [(True, "m2"), (False, "m2"), (False, "")])
+def test_a_removed_host_that_a_stale_backup_let_in_does_not_take_the_quorum_with_it(hosts, backup, is_running, name):
+    """A removal lacks the name if it was recorded by a host that didn't know it, or recovered from the CRL."""
+
     async def scenario():
         first, second, gone = await with_backup(hosts, backup, 3)
         await backed_up(first, backup)
         await asyncio.gather(*(host.stop() for host in (first, second, gone)))
-        Roster(second.directory, read_pair(second.directory.authority)).remove(credentials.own_id(gone.directory))
+        removal = entries.Host(credentials.own_id(gone.directory), JUST_REMOVED, 1, name, name and gone.address)
+        Roster(second.directory, read_pair(second.directory.authority)).merge([removal])
         assert "These hosts have access: m1, m2" in await restore(first, backup)
         await first.start()
         await gone.start()

@@ -23,6 +23,7 @@ from etcdpy.agent.store import Member, Store
 from etcdpy.agent.tasks import Tasks
 from etcdpy.agent.trust import credentials
 from etcdpy.agent.trust.credentials import why_unusable
+from etcdpy.agent.trust.entries import Host
 from etcdpy.agent.trust.roster import Roster
 from etcdpy.base.moved import logger_name
 from etcdpy.base.pki.certificates import PkiError
@@ -274,8 +275,7 @@ class MemberHost:
         try:
             members = await self._store.members()
         except EtcdError as error:
-            # After a restore, a voter's host may already be removed.
-            hosts = hosts or [host for host in self._roster.hosts if host.name.lower() == name.lower()]
+            hosts = hosts or await self._removed_hosts_named(name)
             is_voter = any(
                 host.address in self._state.voters or host.id in self._state.peers.values() for host in hosts
             )
@@ -305,6 +305,18 @@ class MemberHost:
         log.info("%s was removed", name)
         text = f"{name} was removed, and its certificate is revoked."
         return f"{text} Its directory and any --backup-dir may still contain the CA key." if theirs else text
+
+    async def _removed_hosts_named(self, name: str) -> list[Host]:
+        """After a restore, a voter's host may already be removed. If the removal lacks the host's name and address,
+        they come from the local member list."""
+        members: dict[str, Member] = {}
+        with suppress(EtcdError):
+            members = {member.peer_host: member for member in await self.local.members(quorum=False)}
+        hosts = self._roster.hosts
+        for index, host in enumerate(hosts):
+            if not host.name and (member := members.get(credentials.peer_name(host.id))):
+                hosts[index] = host._replace(name=member.name, address=member.address)
+        return [host for host in hosts if host.name.lower() == name.lower()]
 
     async def _force_new_cluster(self) -> list[Member]:
         log.warning("the member starts again as the only one of the cluster")
