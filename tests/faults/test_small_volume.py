@@ -239,10 +239,11 @@ def test_a_follower_waits_until_the_leaders_snapshot_fits(tmp_path, is_hidden):
             eventually(lambda: "bytes are missing" in cluster.leader.log_text, "the reason at the leader")
             for text in (small.request("GET", "/health").json["reason"], str(call(small, "maintenance/status", {}))):
                 missing = int(re.search(r"(\d+) bytes are missing", text)[1])
-                assert 4 << 20 < missing < 80 << 20
+                # A probe can compete with a transfer, and then finds only a part of the 32 MiB.
+                assert 4 << 20 < missing < (80 + 32 * is_hidden) << 20
             if not is_hidden:
                 assert not re.search("No space left|free space again", small.log_text)
-            os.truncate(file.name, os.path.getsize(file.name) - missing)
+            os.truncate(file.name, max(os.path.getsize(file.name) - missing, 0))
             eventually(lambda: is_healthy(small), "health")
             rewrite(small, 40, 60)
             assert count(small) == 40 * PER_MIB
