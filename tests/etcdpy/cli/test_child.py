@@ -191,6 +191,18 @@ def test_a_descendant_that_outlives_a_stopped_command_gets_the_same_time_to_end(
         assert output in [f"{last_words}{code}\n" for code in codes]
 
 
+def stop_script(grace: str, script: str, argument: str, ready_lines: int = 1) -> tuple[str, int]:
+    """Stop a script without a terminal. Return the remaining output and exit code, or fail if a process survives."""
+    words = [sys.executable, "-c", STOPPING_SOON, grace, "sh", "-c", script, argument]
+    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, start_new_session=True) as process:
+        assert process.stdout is not None
+        for _ in range(ready_lines):
+            assert process.stdout.readline() == "ready\n"
+        process.send_signal(signal.SIGUSR1)
+        output, _ = process.communicate(timeout=20)  # until all processes have closed the pipe
+    return output, process.returncode
+
+
 @pytest.mark.parametrize(
     ("grace", "trap", "last_words"),
     [("0.01", "", []), ("60", "sleep 0.1; echo bye; exit", ["bye"]), ("0.2", "sleep 60 & exit", [])],
@@ -199,49 +211,30 @@ def test_a_descendant_that_outlives_a_stopped_command_gets_the_same_time_to_end(
 def test_an_orphan_is_stopped_with_the_command(grace: str, trap: str, last_words: list[str]) -> None:
     worker = f"trap '{trap}' TERM; sh -c 'echo ready; exec sleep 60'; exit"
     script = '(sh -c "$0" &); echo ready; exec sleep 60'
-    words = [sys.executable, "-c", STOPPING_SOON, grace, "sh", "-c", script, worker]
-    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, start_new_session=True) as process:
-        assert process.stdout is not None
-        assert [process.stdout.readline(), process.stdout.readline()] == ["ready\n"] * 2
-        process.send_signal(signal.SIGUSR1)
-        output, _ = process.communicate(timeout=20)  # until all processes have closed the pipe
-    assert (output.split()[:-1], process.returncode) == (last_words, 0)
+    output, code = stop_script(grace, script, worker, ready_lines=2)
+    assert (output.split()[:-1], code) == (last_words, 0)
 
 
 def test_a_stopped_command_does_not_continue_after_its_orphan_closes_a_pipe(tmp_path: Path) -> None:
     """It would take the truncated input for complete. The other orphans lengthen the time for that."""
     script = """
-        mkfifo pipe; (sleep 60 >pipe &); for i in $(seq 20); do (sh -c 'sleep 60; exit' &); done
+        cd "$0"; mkfifo pipe; (sleep 60 >pipe &); for i in $(seq 20); do (sh -c 'sleep 60; exit' &); done
         (echo ready; read line; echo next step) <pipe; exit
     """
-    words = [sys.executable, "-c", STOPPING_SOON, "10", "sh", "-c", script]
-    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, start_new_session=True, cwd=tmp_path) as process:
-        assert process.stdout is not None
-        assert process.stdout.readline() == "ready\n"
-        process.send_signal(signal.SIGUSR1)
-        assert process.communicate(timeout=20)[0] == "143\n"
+    output, _ = stop_script("10", script, str(tmp_path))
+    assert output == "143\n"
 
 
 def test_an_orphan_ends_when_the_program_is_killed_during_the_grace_period() -> None:
     worker = "trap 'sleep 0.1; kill -9 $0; exec sleep 60' TERM; sh -c 'echo ready; exec sleep 60'; exit"
-    words = [sys.executable, "-c", STOPPING_SOON, "60", "sh", "-c", 'sh -c "$0" $PPID; exit', worker]
-    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, start_new_session=True) as process:
-        assert process.stdout is not None
-        assert process.stdout.readline() == "ready\n"
-        process.send_signal(signal.SIGUSR1)
-        process.communicate(timeout=20)  # until all processes have closed the pipe
-    assert process.returncode == -signal.SIGKILL
+    _, code = stop_script("60", 'sh -c "$0" $PPID; exit', worker)
+    assert code == -signal.SIGKILL
 
 
 def test_a_descendant_in_its_own_session_is_killed_after_the_grace_period() -> None:
     worker = "trap '' TERM; echo ready; exec sleep 60"
-    words = [sys.executable, "-c", STOPPING_SOON, "0.1", "sh", "-c", 'setsid sh -c "$0"; exit', worker]
-    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, start_new_session=True) as process:
-        assert process.stdout is not None
-        assert process.stdout.readline() == "ready\n"
-        process.send_signal(signal.SIGUSR1)
-        process.communicate(timeout=20)  # until all processes have closed the pipe
-    assert process.returncode == 0
+    _, code = stop_script("0.1", 'setsid sh -c "$0"; exit', worker)
+    assert code == 0
 
 
 def test_only_signals_that_the_user_ignores_are_ignored() -> None:
