@@ -30,13 +30,14 @@ def backup(hosts, monkeypatch):
 
 
 async def backed_up(host, backup):
-    """Wait until the backup reaches the present, and return that time."""
+    """Wait until the backup reaches the present, and return a time that it can restore."""
+
+    def reaches(time):
+        return backup.exists() and any(span.last.time > time for span in Survey(backup, verifies=False).spans)
+
+    await host.until(lambda: reaches(0))  # no time before the first base can be restored
     moment = now()
-
-    def is_current():
-        return backup.exists() and any(span.last.time > moment for span in Survey(backup, verifies=False).spans)
-
-    await host.until(is_current)
+    await host.until(lambda: reaches(moment))
     return moment
 
 
