@@ -39,6 +39,8 @@ WATCHES: Final = CONNECTIONS + "watches of "
 """The names of the loads with a new connection to a member, and also a watch, in each round."""
 
 CHECKED_PORT: Final = 8080
+TAGS: Final = 8
+"""Per container. Each tag adds DNS names, and this many fill the DNS server's name cache during the warm-up."""
 STEADY_SERVICES: Final = 5
 """So many services always have instances. Each of the others has a new name."""
 CONTAINER_SECONDS: Final = 6
@@ -337,7 +339,8 @@ class RegistryTraffic:
         """It counts when its service was in the catalog, so the registrar has done its work."""
         name = f"job-{number}" if number % 2 else f"web-{number % STEADY_SERVICES}"
         container = f"{number:064x}"
-        labels = {"SERVICE_NAME": name, "SERVICE_TAGS": f"tag-{number}", "SERVICE_CHECK_TCP": "true"}
+        tags = ",".join(f"tag-{number}-{one}" for one in range(TAGS))
+        labels = {"SERVICE_NAME": name, "SERVICE_TAGS": tags, "SERVICE_CHECK_TCP": "true"}
         ports = {"80/tcp": [{"HostIp": "", "HostPort": str(CHECKED_PORT)}]}
         self._docker.start(container, Config={"Image": "web", "Labels": labels}, NetworkSettings={"Ports": ports})
         try:
