@@ -36,6 +36,7 @@ class Line:
 
     def __init__(self, send_rate: int, receive_rate: int) -> None:
         self.piece_bytes = SLOW_PIECE_BYTES if send_rate else _PIECE_BYTES
+        self.sent_bytes = 0
         self._send_rate = send_rate
         self._receive_rate = receive_rate
         self._loop = asyncio.get_running_loop()
@@ -107,6 +108,7 @@ class Line:
 
     async def _send(self, data: bytes | memoryview) -> None:
         await self._loop.sock_sendall(self._socket, data)
+        self.sent_bytes += len(data)
         if self._send_rate:
             await asyncio.sleep(len(data) / self._send_rate)
 

@@ -93,8 +93,11 @@ class Link:
         self._rounds = itertools.count(number)
 
     async def send(self, data: bytes | memoryview) -> None:
-        await self.line.send(data)
-        self.job.tally.sent_bytes += len(data)
+        before = self.line.sent_bytes
+        try:
+            await self.line.send(data)
+        finally:  # on a slow link, every request may be cancelled halfway
+            self.job.tally.sent_bytes += self.line.sent_bytes - before
 
     async def pieces(self, data: bytes) -> AsyncIterator[memoryview]:
         is_slow = self.job.manner == "slow-send"

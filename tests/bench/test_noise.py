@@ -1,8 +1,10 @@
 """The noise is what its name says, stays within its bounds, and is measured correctly."""
 
+import asyncio
 import json
 import random
 import re
+import socket
 
 import pytest
 
@@ -12,9 +14,10 @@ from bench.noise.client import MOST_WRITTEN_BYTES, Order, jobs
 from bench.noise.gauges import Delays
 from bench.noise.messages import as_json, as_protobuf, field, values
 from bench.noise.trial import wrong_events
-from bench.noise.wires import Tally
+from bench.noise.wires import Tally, keep_calling
 from etcdpy.base.protocol.methods import METHODS
 from etcdpy.server.v3.grpc import codec
+from tests.support.waiting import until
 
 V3_CALLS = {name: call for name, kind in KINDS.items() if isinstance(call := kind.call(Sizes(1)), V3Call)}
 
@@ -89,3 +92,17 @@ def test_a_write_that_is_cancelled_in_mid_request_can_be_tried_again():
     calls = noise.take()
     noise.give_back(calls)
     assert (tally.written_bytes, noise.take()) == (0, calls)
+
+
+def test_requests_that_are_all_cancelled_halfway_count_as_noise():
+    words = "rpc=put transport=gateway manner=cancel size=10 connections=4 tls=off link=slow"
+    draw = draws.draw(random.Random(0), draws.parse(words.split()))
+
+    async def scenario(port):
+        job, _ = jobs(Order(draw, port, 0, 1, ""), Tally())
+        noise = asyncio.create_task(keep_calling(job, "gateway", 0))
+        await until(lambda: job.tally.sent_bytes > 0, "counted bytes")
+        noise.cancel()
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        asyncio.run(scenario(server.getsockname()[1]))
