@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import Final, cast
 
 from etcdpy.server.http import head as heads
+from etcdpy.server.http.backlog import FREE_BACKLOG_BYTES, Backlog, bytes_after_first_request
 from etcdpy.server.http.direct import Answer, DirectPath, DirectRoutes
 from etcdpy.server.http.head import Head
 from etcdpy.server.http.linger import LingerTimer
@@ -52,7 +53,7 @@ class Port:
         self.keeping = [Framing(version, True, cors=cors) for version in (0, 1)]
         self.closing = [Framing(version, False, cors=cors) for version in (0, 1)]
         self.connections: set[Connection] = set()
-        self.batch = Batch()
+        self.batch, self.backlog = Batch(), Backlog()
         self.whole = WholeRequests()
         self.other_server: Callable[[RequestParser], asyncio.Protocol | None] | None = None
         """May return a protocol that takes the connection for good, beginning with this request."""
@@ -79,6 +80,7 @@ class Connection:
         self._line_ends = 0  # how many may still come before the next head
         self._head: Head | None = None  # an incomplete one
         self._request: RequestParser | None = None  # one whose body is incomplete
+        self._body_bytes = 0  # that the task has taken
         self._task: asyncio.Task[None] | None = None
         self._poll: LongPoll | None = None  # its head is sent, and its body is not
         self._timer: asyncio.TimerHandle | LingerTimer | None = None  # for input that is due
@@ -120,6 +122,7 @@ class Connection:
         self._port.batch.flush()
         if self._is_closing:
             return False
+        self._limit_input()
         self.on_change()
         self.limit_endless_response()
         self._run()
@@ -131,6 +134,7 @@ class Connection:
         self._cancel_request()
         self._drop_input()
         self._stop_timer()
+        self._port.backlog.discard(self)
         self._turn.close()
         self.output.close()
         self.share.disconnect()
@@ -239,7 +243,7 @@ class Connection:
         self.framing = Framing(request.version, request.keeps_alive, request.method == "HEAD")
         self._line_ends = LINE_ENDS_AFTER_POST if request.method == "POST" else 0
         self._begin()
-        self._task = self._port.in_task(self, request)
+        self._body_bytes, self._task = 0, self._port.in_task(self, request)
         return True
 
     def _hand_over(self, protocol: asyncio.Protocol, received: bytes) -> None:
@@ -281,6 +285,7 @@ class Connection:
             return b""
         piece, used = request.parse_body(self._buffer)
         self._buffer = self._buffer[used:]
+        self._body_bytes += len(piece)
         if request.is_complete:
             self._request = None
         self._limit_input()
@@ -311,12 +316,24 @@ class Connection:
         member's limit: an incomplete head, and requests behind an endless response."""
         size = len(self._buffer)
         self.link.pause_reading(size > MAX_BUFFERED_BYTES)
+        if size + (self._body_bytes if self.has_all_input else 0) > FREE_BACKLOG_BYTES and not self._is_closing:
+            self._port.backlog.add(self)
         if self._head is not None:
             size += len(self._head.data)
         elif not (self._is_answering and self.work.is_endless) or self._is_upgraded:
             size = 0
         if size != self.share.held_bytes:
             self.share.memory.unparsed.update(self.share, size)
+
+    def backlog_bytes(self) -> int:
+        """Pipelined input, or all input of a client that has hung up (`backlog.py`)."""
+        if self._is_closing or self.work.is_endless:
+            return 0
+        if self.has_all_input:
+            return len(self._buffer) + (0 if self._task is None else self._body_bytes)
+        if self._request is not None or self._head is not None:
+            return 0
+        return len(self._buffer) if self._is_answering else bytes_after_first_request(self._buffer)
 
     def _drop_input(self) -> None:
         self._buffer, self._head = b"", None
