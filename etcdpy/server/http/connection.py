@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Final, cast
 
 from etcdpy.server.http import head as heads
-from etcdpy.server.http.backlog import FREE_BACKLOG_BYTES, Backlog, bytes_after_first_request
+from etcdpy.server.http.abandoned import Suspects
 from etcdpy.server.http.direct import Answer, DirectPath, DirectRoutes
 from etcdpy.server.http.head import Head
 from etcdpy.server.http.linger import LingerTimer
@@ -24,6 +24,7 @@ from etcdpy.server.http.request import BadRequest
 from etcdpy.server.http.responses import Response
 from etcdpy.server.http.stream import LargeResponse, LongPoll
 from etcdpy.server.http.wire import Framing, encode, encode_stream_head, ends_with_connection
+from etcdpy.server.process.memory import SMALL_BYTES
 from etcdpy.server.process.record import REFUSALS
 from etcdpy.server.process.scheduler import LIVE, Share, Turn
 from etcdpy.server.process.work import Work
@@ -53,7 +54,7 @@ class Port:
         self.keeping = [Framing(version, True, cors=cors) for version in (0, 1)]
         self.closing = [Framing(version, False, cors=cors) for version in (0, 1)]
         self.connections: set[Connection] = set()
-        self.batch, self.backlog = Batch(), Backlog()
+        self.batch, self.suspects = Batch(), Suspects()
         self.whole = WholeRequests()
         self.other_server: Callable[[RequestParser], asyncio.Protocol | None] | None = None
         """May return a protocol that takes the connection for good, beginning with this request."""
@@ -80,11 +81,11 @@ class Connection:
         self._line_ends = 0  # how many may still come before the next head
         self._head: Head | None = None  # an incomplete one
         self._request: RequestParser | None = None  # one whose body is incomplete
-        self._body_bytes = 0  # that the task has taken
         self._task: asyncio.Task[None] | None = None
         self._poll: LongPoll | None = None  # its head is sent, and its body is not
         self._timer: asyncio.TimerHandle | LingerTimer | None = None  # for input that is due
         self._is_answering = False  # the response is not complete yet
+        self._is_streaming = False  # and its head is written
         self._is_running = False  # `_run` is on the stack
         self._is_upgraded = self._is_stopping = self._is_closing = self._is_refused = False
 
@@ -122,10 +123,10 @@ class Connection:
         self._port.batch.flush()
         if self._is_closing:
             return False
-        self._limit_input()
         self.on_change()
         self.limit_endless_response()
         self._run()
+        self._limit_input()
         return True
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -134,7 +135,7 @@ class Connection:
         self._cancel_request()
         self._drop_input()
         self._stop_timer()
-        self._port.backlog.discard(self)
+        self._port.suspects.discard(self)
         self._turn.close()
         self.output.close()
         self.share.disconnect()
@@ -243,7 +244,7 @@ class Connection:
         self.framing = Framing(request.version, request.keeps_alive, request.method == "HEAD")
         self._line_ends = LINE_ENDS_AFTER_POST if request.method == "POST" else 0
         self._begin()
-        self._body_bytes, self._task = 0, self._port.in_task(self, request)
+        self._task = self._port.in_task(self, request)
         return True
 
     def _hand_over(self, protocol: asyncio.Protocol, received: bytes) -> None:
@@ -285,7 +286,6 @@ class Connection:
             return b""
         piece, used = request.parse_body(self._buffer)
         self._buffer = self._buffer[used:]
-        self._body_bytes += len(piece)
         if request.is_complete:
             self._request = None
         self._limit_input()
@@ -316,8 +316,8 @@ class Connection:
         member's limit: an incomplete head, and requests behind an endless response."""
         size = len(self._buffer)
         self.link.pause_reading(size > MAX_BUFFERED_BYTES)
-        if size + (self._body_bytes if self.has_all_input else 0) > FREE_BACKLOG_BYTES and not self._is_closing:
-            self._port.backlog.add(self)
+        if self.may_be_abandoned():
+            self._port.suspects.add(self)
         if self._head is not None:
             size += len(self._head.data)
         elif not (self._is_answering and self.work.is_endless) or self._is_upgraded:
@@ -325,15 +325,14 @@ class Connection:
         if size != self.share.held_bytes:
             self.share.memory.unparsed.update(self.share, size)
 
-    def backlog_bytes(self) -> int:
-        """Pipelined input, or all input of a client that has hung up (`backlog.py`)."""
-        if self._is_closing or self.work.is_endless:
-            return 0
-        if self.has_all_input:
-            return len(self._buffer) + (0 if self._task is None else self._body_bytes)
-        if self._request is not None or self._head is not None:
-            return 0
-        return len(self._buffer) if self._is_answering else bytes_after_first_request(self._buffer)
+    def may_be_abandoned(self) -> bool:
+        """Whether reading can't show that the client has left, and the next byte to send begins a response."""
+        if not (self.link.is_paused or (self.has_all_input and self.share.bytes_in > SMALL_BYTES)):
+            return False
+        is_sending = self._is_streaming or self._is_upgraded or self.output.is_congested
+        if is_sending or self._is_closing or self._port.other_server is not None:
+            return False
+        return not self.work.is_endless if self._is_answering else self._request is None and bool(self._buffer)
 
     def _drop_input(self) -> None:
         self._buffer, self._head = b"", None
@@ -366,6 +365,7 @@ class Connection:
 
     def begin_stream(self, headers: str) -> None:
         """Writes the head of a response whose body follows in pieces. In HTTP/1.0, only closing can end such a body."""
+        self._is_streaming = True
         if self._must_end() or not self.framing.version:
             self._end_after_response()
         self.output.write(encode_stream_head(200, headers, self._port.date(), self.framing))
@@ -390,7 +390,7 @@ class Connection:
     def finish(self, keep_alive: bool = True) -> None:
         """The output has the whole response. The request keeps its memory until the last piece of it is made."""
         self._task, self.on_change, self._is_answering = None, bool, False
-        self.work.is_endless = False
+        self.work.is_endless = self._is_streaming = False
         if not keep_alive:
             self._end_after_response()
         if not self.framing.keep_alive and self._request is None:
