@@ -110,3 +110,19 @@ def test_no_probe_interrupts_a_websocket_or_a_stream(begin, monkeypatch):
         connection.connection_lost(None)
 
     in_simulated_time(scenario())
+
+
+def test_a_request_after_a_streamed_response_is_probed(monkeypatch):
+    monkeypatch.setattr(abandoned, "TOLERATED_CONNECTIONS", 0)
+
+    async def scenario():
+        connection = server_of(answer_late)()
+        connection.connection_made(transport := open_transport())
+        connection.begin_stream("")
+        connection.finish()
+        connection.data_received(MEDIUM * 3)
+        await asyncio.sleep(0.5)
+        transport.write.assert_called_with(b"H")
+        connection.connection_lost(None)
+
+    in_simulated_time(scenario())
