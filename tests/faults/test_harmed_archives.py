@@ -72,10 +72,12 @@ def states_at(states, time):
     ]
 
 
-def has_a_real_header(folder, archive):
-    """Without one, the folder is nothing but the drill's backup and some damaged files."""
+def has_a_real_header(folder, archive, until):
+    """Without one up to the wanted point, only the drill's backup matches, and a restore may select it."""
     real = Survey(archive.real, verifies=False).spans[0].last.cursor.cluster_id
-    return any(mark.cursor.cluster_id == real for one in Survey(folder, verifies=False).timelines for mark in one.marks)
+    time, revision = until.time or float("inf"), until.revision or float("inf")
+    marks = [mark for one in Survey(folder, verifies=False).timelines for mark in one.marks]
+    return any(mark.cursor.cluster_id == real and mark.time <= time and mark.revision <= revision for mark in marks)
 
 
 def some_file(folder, draw):
@@ -193,7 +195,7 @@ def test_a_harmed_archive_gives_a_true_state_and_its_loss_or_a_refusal(archive, 
                 outcomes["refused"] += 1
                 continue
             if any("drill" in value for value in keys.values()):
-                assert not has_a_real_header(folder, archive), (seed, until, report)
+                assert not has_a_real_header(folder, archive, until), (seed, until, report)
                 continue
             outcomes["restored"] += 1
             stated = parse(re.search(r"Used the state of (\S+):", report)[1], 0)
