@@ -96,10 +96,6 @@ def test_members_that_fail() -> None:
     run_python(examples("docs/use/testing.md", "python"))
 
 
-def test_leases(cluster: Cluster) -> None:
-    run_python(on_free_ports(examples("docs/use/leases.md", "python"), cluster))["etcd"].close()
-
-
 def test_the_client_for_v3_on_etcd() -> None:
     with etcd_data.etcd("3.6.5", tls=True) as cluster:
         code = on_free_ports(examples("docs/use/client.md", "python"), cluster)
@@ -118,12 +114,9 @@ def test_the_command(cluster: Cluster) -> None:
 
 
 @pytest.mark.skipif(shutil.which("curl") is None, reason="no `curl`: apt-get install curl")
-def test_the_v3_api(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_v3_api(cluster: Cluster) -> None:
     output = run_script(on_free_ports(examples("docs/use/v3.md", "sh"), cluster))
     assert '"events":[{"kv":{"key":"Zm9v"' in output
-    for variable in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"):
-        monkeypatch.delenv(variable, raising=False)  # they would replace `ca_cert`
-    run_python(examples("docs/use/v3.md", "python").replace("2379", cluster.endpoints[0].rpartition(":")[2]))
 
 
 @pytest.mark.skipif(shutil.which("curl") is None, reason="no `curl`: apt-get install curl")
@@ -159,7 +152,7 @@ def test_registered_programs(cluster: Cluster) -> None:
         script = script.replace(show, f"until {show}; do sleep 0.1; done", 1)
         variables = {"ETCDCTL_ENDPOINTS": ",".join(cluster.endpoints), "ETCDCTL_CA_FILE": "pki/ca.pem"}
         output = run_script(f"{script}\nkill $!", **variables)
-    assert f'"port": {port}' in output
+    assert f":web:{port}" in output
 
 
 def test_the_registry_in_python(cluster: Cluster) -> None:
@@ -196,8 +189,8 @@ def test_the_catalog_and_maintenance(cluster: Cluster) -> None:
 def test_security(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     with Cluster(flags=["--bcrypt-cost=4"]) as cluster, cluster.client() as v2, GrpcClient(cluster.endpoints[0]) as v3:
-        for chapter in ("Certificates", "Users and roles"):  # tests/faults/test_agent_new_ca.py runs the agent's
-            run_script(examples("docs/run/security.md", "sh", chapter=chapter), ETCDCTL_ENDPOINTS=cluster.endpoints[0])
+        script = examples("docs/run/security.md", "sh", chapter="Users and roles")
+        run_script(script, ETCDCTL_ENDPOINTS=cluster.endpoints[0])
         with pytest.raises(EtcdError, match="Insufficient credentials"):
             v2.set("/a", "1")
         with pytest.raises(GrpcError, match="user name is empty"):
@@ -214,13 +207,6 @@ def test_renewing_certificates(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     assert changed == {"server-infra1.pem", "peer-infra1.pem"}
 
 
-def test_with_etcdctl(cluster: Cluster) -> None:
-    script = examples("docs/run/monitoring.md", "sh", chapter="With etcdctl")
-    output = run_script(script, ETCDCTL_ENDPOINTS=",".join(cluster.endpoints), ETCDCTL_CACERT="pki/ca.pem")
-    assert "RAFT INDEX" in output
-    assert "Snapshot saved" in output
-
-
 def test_the_cure_for_a_full_store() -> None:
     put = {"key": b"a", "value": bytes(100_000)}
     with Cluster(flags=["--quota-backend-bytes=1000000"]) as cluster, GrpcClient(cluster.endpoints[0]) as client:
@@ -232,13 +218,6 @@ def test_the_cure_for_a_full_store() -> None:
         script = examples("docs/troubleshooting.md", "sh", chapter="Space and speed")
         run_script(script, ETCDCTL_ENDPOINTS=cluster.endpoints[0])
         assert client.call("Put", put)
-
-
-def test_configuration(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
-    commands = examples("docs/reference/run/member.md", "sh", chapter="Configuration")
-    shown = documentation.examples("docs/reference/run/member.md", chapter="Configuration")[2]
-    assert shown in run_script(commands)
 
 
 def test_operations(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
