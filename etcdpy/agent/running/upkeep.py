@@ -136,15 +136,12 @@ class Upkeep:
         while True:
             free_memory.check(resident_bytes)
             await self._restart_if_moved()
-            try:
+            with self._saving.attempt(OSError, PkiError):  # a full disk must not end DNS
                 await self._renew()
                 if monotonic() >= contacted_at + (LOST_CONTACT_SECONDS if host.why_not_ready() else CONTACT_SECONDS):
                     contacted_at = monotonic()
                     await self._contact()
                 await self._maintain_member()
-                self._saving.clear()
-            except (OSError, PkiError) as error:  # a full disk must not end DNS
-                self._saving.report(error)
             await asyncio.sleep(FOLLOW_SECONDS if host.why_not_ready() else UPKEEP_SECONDS)
 
     async def _maintain_member(self) -> None:

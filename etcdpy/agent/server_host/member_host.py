@@ -142,12 +142,9 @@ class MemberHost:
 
     async def reconcile_users(self) -> None:
         """A cluster that never had an application is not even asked."""
-        try:
+        with self._updating_users.attempt(EtcdError, OSError):
             if self._roster.grants:
                 await self.port.users.reconcile()
-            self._updating_users.clear()
-        except (EtcdError, OSError) as error:
-            self._updating_users.report(error)
 
     def peers_in(self, members: Sequence[Member]) -> dict[str, str]:
         """For `State.peers`. After a restore, two hosts may share a name, and then the peer URL decides."""
