@@ -25,7 +25,7 @@ from etcdpy.server.v3.rpc.admission import STOPPED, Checks
 from etcdpy.server.v3.rpc.audit import AUDIT_BLOCKED, add_lines
 from etcdpy.server.v3.rpc.call import Call, Session, Sink
 from etcdpy.server.v3.rpc.counters import Counters, UnaryTally
-from etcdpy.server.v3.rpc.kv import Done, KeyRequest, Keys, is_read
+from etcdpy.server.v3.rpc.kv import Done, KeyRequest, Keys
 from etcdpy.server.v3.rpc.kv_requests import KEY_METHODS, command_of
 from etcdpy.server.v3.rpc.streams import INTERNAL_ERROR, Opener, Streams
 from etcdpy.server.v3.service import Service
@@ -53,7 +53,7 @@ class Dispatch:
     ) -> None:
         """`handlers` are for unary methods, and `openers` for streams."""
         self._service = service
-        self.node = service.cluster.node
+        self.node, self.header = service.cluster.node, service.header
         self._access = access
         self._admission = admission
         self._checks = Checks(service, access, admission)
@@ -67,15 +67,12 @@ class Dispatch:
         self._waiting: dict[asyncio.Task[Any], _UnaryCall] = {}  # those that wait as a lock does
         self.counters = Counters()
 
-    def header(self, revision: int = 0) -> Fields:
-        return self._service.header(revision)
-
     def kv(self, method: Method, command: Operation, serializable: bool, call: Call, done: Done) -> None:
         """Executes a request for keys. Calls `done` once, now or later, with the store's result or a RequestError."""
         request = _KeyCall(self._keys, command, serializable, call, done, self.counters, method)
         wait = None if self._admission.is_open else self._checks.enter(method, call, command)
         if wait is not None or not self._service.is_capable or (self._audit is not None and not request.reads):
-            self._start(self._kv_in_task(method, command, serializable, call, request.end, wait), call)
+            self._start(self._kv_in_task(method, request, wait), call)
             return
         refusal = self._checks.refusal(call, serializable and method is methods.RANGE)
         if refusal is None:
@@ -158,19 +155,18 @@ class Dispatch:
         task.add_done_callback(self._tasks.pop)
         return task
 
-    async def _kv_in_task(
-        self, method: Method, command: Operation, serializable: bool, call: Call, done: Done, wait: Wait | None
-    ) -> None:
+    async def _kv_in_task(self, method: Method, request: KeyRequest, wait: Wait | None) -> None:
         """For the audit log, which needs the user's name before the change, and for the moments after a start."""
+        command, serializable, call = request.command, request.serializable, request.call
         try:
             await self._checks.passed(method, call, wait, serializable and method is methods.RANGE)
             user = self._access.name_of(await self._access.verified(call))
-            audit = None if is_read(command) else self._audit
-            respond = done if audit is None else audit.wrap(done)
+            audit = None if request.reads else self._audit
+            respond = request.end if audit is None else audit.wrap(request.end)
             if respond is None:
                 raise RequestError(AUDIT_BLOCKED)
         except RequestError as error:
-            done(without_frames(error))
+            request.end(without_frames(error))
             return
 
         def finish(result: Any) -> None:

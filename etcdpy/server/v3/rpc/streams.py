@@ -43,7 +43,6 @@ class Streams:
     def open(self, call: Call, sink: Sink, counters: MethodCounters) -> _Stream:
         """The caller must begin it."""
         stream = _Stream(call.work, sink, counters, self._open.pop)
-        stream.renews_leases = call.work.renews_leases
         self._open[stream] = call.requires_leader
         if call.requires_leader and self._timer is None:
             self._without_leader = 0
@@ -52,7 +51,7 @@ class Streams:
 
     def finish_all(self, error: RequestError, keeps_renewals: bool) -> None:
         for stream in list(self._open):
-            if not (keeps_renewals and stream.renews_leases):
+            if not (keeps_renewals and stream.work.renews_leases):
                 stream.finish(error)
 
     def _tick(self) -> None:
@@ -69,8 +68,7 @@ class _Stream:
 
     def __init__(self, work: Work, sink: Sink, counters: MethodCounters, on_end: Callable[[_Stream], object]) -> None:
         counters.started += 1
-        self.renews_leases = False
-        self._work = work
+        self.work = work
         self._sink = sink
         self._counters = counters
         self._on_end = on_end
@@ -126,7 +124,7 @@ class _Stream:
 
     def close(self) -> None:
         if not self._has_ended:
-            self._end(self._work.failure or CANCELED)
+            self._end(self.work.failure or CANCELED)
 
     # Sink
 
