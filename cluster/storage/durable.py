@@ -137,7 +137,7 @@ class DurableStorage:
         return self._entries.last_index
 
     def initial_state(self) -> tuple[HardState, ConfState]:
-        return self._hard_state, self._newest.conf_state
+        return self._hard_state, self.last_snapshot.conf_state
 
     def term(self, index: int) -> int:
         return self._entries.term(index)
@@ -153,7 +153,7 @@ class DurableStorage:
             raise Compacted(str(damage)) from damage
 
     def snapshot(self) -> Snapshot | None:
-        return self._newest if self._newest.index and self.damage is None else None
+        return self.last_snapshot if self.last_snapshot.index and self.damage is None else None
 
     # Saving
 
@@ -241,13 +241,9 @@ class DurableStorage:
 
     # Snapshots of this member
 
-    @property
-    def last_snapshot(self) -> Snapshot:
-        """The newest snapshot with a mark in the log. Index 0 means the initial state."""
-        return self._newest
-
     def _take_newest(self, snapshot: Snapshot) -> None:
-        self._newest = snapshot
+        self.last_snapshot: Snapshot = snapshot
+        """The newest snapshot with a mark in the log. Index 0 means the initial state."""
         self.snapshot_bytes = size = self._snapshotter.size(SnapshotName.of(snapshot))
         self.cheaper_log_bytes = cheaper_log_bytes(size)
 
@@ -255,7 +251,7 @@ class DurableStorage:
         """Writes the mark of a snapshot of applied entries. It counts as a save. With `restart`, or if that soon frees
         much space, the log begins again in a new file. Returns whether it did. Raises DiskFull instead of waiting,
         and StorageFailed and CorruptLog."""
-        if snapshot.index < max(self._newest.index, 1):
+        if snapshot.index < max(self.last_snapshot.index, 1):
             return False
         mark, part = Mark(snapshot.index, snapshot.term, installed=False), self._config.segment_bytes // 8
         if restart or self._entries.bytes_after(snapshot.index) <= part < self._wal.offset:
@@ -281,7 +277,7 @@ class DurableStorage:
 
     def adopt(self, snapshot: Snapshot) -> None:
         """Call this when the file of a marked snapshot is complete. A newer one may have been installed since."""
-        if snapshot.index >= self._newest.index:
+        if snapshot.index >= self.last_snapshot.index:
             self._take_newest(snapshot)
 
     # Old files
@@ -289,7 +285,7 @@ class DurableStorage:
     @property
     def log_bytes(self) -> int:
         """The size of the log that a checkpoint would replace."""
-        return max(self._entries.bytes_after(self._newest.index), self._wal.offset)
+        return max(self._entries.bytes_after(self.last_snapshot.index), self._wal.offset)
 
     async def make_way(self) -> None:
         """Call this before a snapshot is written. If it is large, it takes the place of the oldest one."""
@@ -298,7 +294,7 @@ class DurableStorage:
             await self.look()
 
     def drop(self, keep: Keep, followers_at: int = 0) -> None:
-        self._retention.drop(keep, self._newest, followers_at or self._newest.index, self.cheaper_log_bytes)
+        self._retention.drop(keep, self.last_snapshot, followers_at or self.last_snapshot.index, self.cheaper_log_bytes)
 
     async def drop_now(self, keep: Keep) -> None:
         """Returns when the space is free."""
@@ -320,12 +316,12 @@ class DurableStorage:
         return self._inspection.missing
 
     def look(self) -> Awaitable[None]:
-        return self._syncer.run(partial(self._look, self._newest, self.snapshot_bytes))
+        return self._syncer.run(partial(self._look, self.last_snapshot, self.snapshot_bytes))
 
     def look_soon(self) -> None:
         if not self._looking:
             self._looking = True
-            self._syncer.defer(partial(self._look, self._newest, self.snapshot_bytes))
+            self._syncer.defer(partial(self._look, self.last_snapshot, self.snapshot_bytes))
 
     def _look(self, newest: Snapshot, size: int) -> None:
         self._looking = False
