@@ -33,7 +33,7 @@ SILENT_TICKS: Final = 3
 
 
 class NodeStatus(NamedTuple):
-    """The present state of this member. `lead` is 0 if there is no leader."""
+    """The present state of this member. `lead` is 0 if there is no leader. `raft_index` is the commit index."""
 
     member_id: int
     lead: int

@@ -17,6 +17,7 @@ from cluster.errors import NotEnoughStartedMembers, RequestTimeout
 from cluster.members.cluster_version import FIRST, Version
 from cluster.members.membership import Member, Membership, PeerUrlExists, compute_member_id
 from cluster.members.reconfiguration import CAUGHT_UP_ENTRIES
+from cluster.node import NodeStatus
 from etcdpy.base.names.urls import places
 from etcdpy.server.etcd_version import CLUSTER_VERSION, MIXED_CLUSTER_VERSION
 from etcdpy.server.process.work import Cancellable
@@ -24,21 +25,6 @@ from raft.messages import ConfChangeType
 
 TRANSFER_SECONDS: Final = 5.0
 POLL_SECONDS: Final = 0.01
-
-
-class NodeStatus(Protocol):
-    """The current state of this member. `lead` is 0 if there is no leader. `raft_index` is the commit index."""
-
-    @property
-    def member_id(self) -> int: ...
-    @property
-    def lead(self) -> int: ...
-    @property
-    def term(self) -> int: ...
-    @property
-    def raft_index(self) -> int: ...
-    @property
-    def applied_index(self) -> int: ...
 
 
 class Node(Protocol):
