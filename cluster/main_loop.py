@@ -21,13 +21,7 @@ from cluster.clock import ClusterClock
 from cluster.codec import with_prefix
 from cluster.disk.disk_status import DiskLag, DiskStatus
 from cluster.envelopes import Envelopes
-from cluster.errors import (
-    ClusterError,
-    LeaderChanged,
-    RequestTimeout,
-    RequestTimeoutLeaderFailure,
-    Stopped,
-)
+from cluster.errors import ClusterError, LeaderChanged, RequestTimeout, RequestTimeoutLeaderFailure, Stopped
 from cluster.forwarded import ForwardedProposals
 from cluster.members.cluster_version import ClusterVersion
 from cluster.members.membership import Membership
@@ -179,16 +173,18 @@ class MainLoop:
 
     def _answer_as_leader(self) -> None:
         waiting, self._as_leader = self._as_leader, []
-        for item in waiting:
-            term, commit, begun, done = item
-            if self.stopping or term != self._raw.term or not self.is_leader:
-                done(Stopped() if self.stopping else LeaderChanged())
-            elif self._applier.applied_term == term and self._applier.applied_index >= commit:
-                done(None)
-            elif begun < self._monotonic() - self._config.request_timeout:
-                done(RequestTimeout())
-            else:
-                self._as_leader.append(item)
+        for read in waiting:
+            self._try_as_leader(*read)
+
+    def _try_as_leader(self, term: int, commit: int, begun: float, done: ReadDone) -> None:
+        if self.stopping or term != self._raw.term or not self.is_leader:
+            done(Stopped() if self.stopping else LeaderChanged())
+        elif self._applier.applied_term == term and self._applier.applied_index >= commit:
+            done(None)
+        elif begun < self._monotonic() - self._config.request_timeout:
+            done(RequestTimeout())
+        else:
+            self._as_leader.append((term, commit, begun, done))
 
     def _do_soon(self, action: Callable[[], object]) -> None:
         self._actions.append(action)

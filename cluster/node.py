@@ -176,12 +176,7 @@ class ClusterNode(MainLoop):
         """`done` gets None when this member, as the leader, has applied all entries that it knew to be committed at
         this call, or a `ClusterError`. This needs no messages. It counts as a ReadIndex for a command that `done`
         passes to `propose_as_leader`, because a deposed leader can't commit that."""
-        if self.stopping or not self.is_leader:
-            done(Stopped() if self.stopping else LeaderChanged())
-        elif self._applier.applied_term == self._raw.term and self._applier.applied_index >= self._raw.commit:
-            done(None)
-        else:
-            self._as_leader.append((self._raw.term, self._raw.commit, self._monotonic(), done))
+        self._try_as_leader(self._raw.term, self._raw.commit, self._monotonic(), done)
 
     # Entries about the cluster itself
 
