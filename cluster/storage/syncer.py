@@ -129,14 +129,11 @@ class WorkerThread:
     def _tell_flushed(self, loop: asyncio.AbstractEventLoop, flush: Flush, error: OSError | None) -> None:
         """Runs in the flusher's thread."""
         flush.error = error
-        _tell(loop, self._resume, flush, None)
+        _tell(loop, self._resume, flush)
 
-    def _resume(self, flush: Flush, _: None) -> None:
+    def _resume(self, flush: Flush) -> None:
         self._settle(flush)
-        if flush.failure is not None:
-            _fail(flush.future, flush.failure)
-        else:
-            _resolve(flush.future, None)
+        _complete(flush.future, None, flush.failure)
 
     def _settle(self, flush: Flush) -> None:
         """Reports the result to the file before the next write to it. Called by the event loop, or by `close` if the
@@ -193,26 +190,25 @@ def _run_for(loop: asyncio.AbstractEventLoop, future: asyncio.Future[T], work: C
     try:
         result = work()
     except BaseException as error:
-        _tell(loop, _fail, future, error)
+        _tell(loop, _complete, future, None, error)
     else:
-        _tell(loop, _resolve, future, result)
+        _tell(loop, _complete, future, result, None)
 
 
-def _tell(loop: asyncio.AbstractEventLoop, end: Callable[[Any, Any], None], future: object, outcome: object) -> None:
+def _tell(loop: asyncio.AbstractEventLoop, callback: Callable[..., None], *arguments: object) -> None:
     try:
-        loop.call_soon_threadsafe(end, future, outcome)
+        loop.call_soon_threadsafe(callback, *arguments)
     except RuntimeError:
         if not loop.is_closed():  # otherwise nothing is waiting for the result
             raise
 
 
-def _resolve(future: asyncio.Future[T], result: T) -> None:
-    if not future.done():
+def _complete(future: asyncio.Future[T], result: T, error: BaseException | None) -> None:
+    if future.done():
+        return
+    if error is None:
         future.set_result(result)
-
-
-def _fail(future: asyncio.Future[Any], error: BaseException) -> None:
-    if not future.done():
+    else:
         future.set_exception(error)
 
 
