@@ -6,7 +6,6 @@ and a wildcard replaces exactly the first label.
 
 from __future__ import annotations
 
-import ipaddress
 import ssl
 import sys
 from collections.abc import Iterable, Mapping
@@ -14,6 +13,8 @@ from typing import Any, TypeVar, cast
 from urllib.parse import urlsplit
 
 from cryptography import x509
+
+from etcdpy.base.names.spelling import parse_ip
 
 Certificate = Mapping[str, Any]
 Extension = TypeVar("Extension", bound=x509.ExtensionType)
@@ -69,22 +70,15 @@ def host_names(certificate: Certificate) -> list[str]:
 def names_host(certificate: Certificate, host: str) -> bool:
     """Whether the certificate is valid for this address or host name."""
     names: Iterable[tuple[str, str]] = certificate.get("subjectAltName", ())
-    address = _address(host.strip("[]").partition("%")[0])  # no certificate has the zone of a link-local address
-    if address is not None:
-        return any(kind == "IP Address" and _address(value) == address for kind, value in names)
+    address = parse_ip(host.strip("[]").partition("%")[0].strip())  # no certificate has a link-local address's zone
+    if address is not None:  # OpenSSL's text of an IPv6 address ends in a line feed
+        return any(kind == "IP Address" and parse_ip(value.strip()) == address for kind, value in names)
     return any(kind == "DNS" and _matches(value, host) for kind, value in names)
 
 
 def names_one_of(certificate: Certificate, urls: Iterable[str]) -> bool:
     """Whether the certificate is valid for the host of one of these URLs. That of a Unix socket may be localhost."""
     return any(names_host(certificate, urlsplit(url).hostname or "localhost") for url in urls)
-
-
-def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
-    try:
-        return ipaddress.ip_address(text.strip())  # OpenSSL's text of an IPv6 address ends in a line feed
-    except ValueError:
-        return None
 
 
 def _matches(pattern: str, host: str) -> bool:

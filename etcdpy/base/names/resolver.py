@@ -15,7 +15,6 @@ This is no cache. Each new connection asks the system's resolver, so a name that
 
 from __future__ import annotations
 
-import ipaddress
 import os
 import socket
 import sys
@@ -28,6 +27,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from etcdpy.base.daemon_threads import start_thread
 from etcdpy.base.moved import logger_name
+from etcdpy.base.names.spelling import parse_ip
 
 if TYPE_CHECKING:
     from logging import Logger
@@ -204,7 +204,7 @@ def look_up(host: str, *, may_block: bool = False) -> Lookup:
     Raises ValueError for a text that can't be a name.
 
     A program that exits can start no thread. With `may_block`, the caller then does the work."""
-    if _is_address(host):
+    if parse_ip(host):
         lookup = Lookup(host)
         lookup.run()
         return lookup
@@ -253,14 +253,6 @@ def problem_with(host: str) -> str:
     """For a caller that has waited for another one's connection: what is wrong with the name's look-up, or ""."""
     lookup = _NAMES.latest(host.lower())
     return "" if lookup is None or lookup.is_current else lookup.problem()
-
-
-def _is_address(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return True
 
 
 @cache

@@ -13,11 +13,17 @@ def host_of(url: SplitResult) -> str:
     return re.sub("%25(?=.)", "%", url.hostname or "", count=1)
 
 
+def parse_ip(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+    """Parse an IP address. Returns None for anything else, such as a hostname."""
+    try:
+        return ipaddress.ip_address(host)
+    except ValueError:
+        return None
+
+
 def normal_host(host: str) -> str:
     """A name in lower case and without a final dot, or the shortest form of an address."""
-    try:
-        address = ipaddress.ip_address(host)
-    except ValueError:
+    if (address := parse_ip(host)) is None:
         return host.lower().removesuffix(".")
     return str(getattr(address, "ipv4_mapped", None) or address)
 

@@ -7,7 +7,6 @@ them, a peer does both, and only an authority signs. A certificate never expires
 from __future__ import annotations
 
 import datetime
-import ipaddress
 import re
 from collections.abc import Iterable, Sequence
 from enum import StrEnum
@@ -17,6 +16,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from etcdpy.base.names.spelling import parse_ip
 
 MAX_COMMON_NAME = 64
 CLOCK_SKEW = datetime.timedelta(minutes=5)
@@ -203,10 +204,8 @@ def _general_names(hosts: Sequence[str]) -> list[x509.GeneralName]:
 
 
 def _general_name(host: str) -> x509.GeneralName:
-    try:
-        return x509.IPAddress(ipaddress.ip_address(host))
-    except ValueError:
-        pass
+    if address := parse_ip(host):
+        return x509.IPAddress(address)
     looks_like_address = host.replace(".", "").isdigit()
     if looks_like_address or len(host) > 253 or not _HOST_NAME.fullmatch(host):
         raise PkiError(f"not an address or host name: {host[:100]!r}")

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final, NamedTuple
 
+from etcdpy.base.names.spelling import parse_ip
 from etcdpy.registry.containers.container import Container, Port
 from etcdpy.registry.instance import with_port
 
@@ -52,8 +52,8 @@ def shared_place(container: Container, containers: Mapping[str, Container], netw
 
 def _published(port: Port, host: str) -> Place:
     """Prefers a binding that includes the host's address, and then one on another address of the host."""
-    own = _ip(host)
-    bindings = [(_ip(address), number) for address, number in port.published]
+    own = parse_ip(host)
+    bindings = [(parse_ip(address), number) for address, number in port.published]  # Podman's empty address means all
     for address, number in bindings:
         if address in (None, own) or (
             address and address.is_unspecified and address.version == (own or address).version
@@ -71,7 +71,7 @@ def _with_ipv6(place: Place, port: Port, host_ipv6: str) -> Place:
     on other hosts, a firewall may well drop it. An entry has one port, so a binding with another one is of no use."""
     if ":" in place.address:
         return place
-    for address in (_ip(text or "::") for text, number in port.published if number == place.port):
+    for address in (parse_ip(text or "::") for text, number in port.published if number == place.port):
         if address and address.version == 6 and not (address.is_loopback or address.is_link_local):
             place = place._replace(ipv6=place.ipv6 or (host_ipv6 if address.is_unspecified else str(address)))
     return place
@@ -89,11 +89,3 @@ def _own(container: Container, port: int, network: str) -> Place:
         if name in addresses:
             return Place(addresses[name], port, ipv6=container.ipv6.get(name, ""))
     return Place(addresses.get(usual, ""), port, f"the container is not in the network {network!r}")
-
-
-def _ip(text: str) -> IPv4Address | IPv6Address | None:
-    """None for the name of a host, and for the empty address with which Podman means all."""
-    try:
-        return ip_address(text)
-    except ValueError:
-        return None

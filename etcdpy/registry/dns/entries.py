@@ -21,9 +21,10 @@ import json
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
-from ipaddress import IPv4Address, IPv6Address, ip_address
+from ipaddress import IPv4Address, IPv6Address
 from typing import Any, Final, NamedTuple
 
+from etcdpy.base.names.spelling import parse_ip
 from etcdpy.registry.dns.skydns import SkyRecords
 from etcdpy.registry.dns.wire import (
     AAAA,
@@ -171,7 +172,7 @@ class Encoder:
         is_portless = instance and instance.bids and not service.port  # an agent's container without `EXPOSE`
         srv = service_record(service.priority, service.weight, service.port, target, ttl)
         records[SRV] = [] if is_portless else [srv]
-        second = _ip_address(ipv6) if ipv6 and isinstance(address, IPv4Address) else None
+        second = parse_ip(ipv6) if ipv6 and isinstance(address, IPv4Address) else None
         if isinstance(second, IPv6Address):
             records[AAAA] = [address_record(second, ttl)]
         if service.is_mail:
@@ -206,7 +207,7 @@ class Encoder:
         of a database must find each other before they can become healthy."""
         own = {bid.name.lower() for bid in instance.bids if bid.reason is Reason.ALIAS}
         of_service = {bid.name.lower() for bid in instance.bids if bid.reason is not Reason.ALIAS}
-        addresses = (_ip_address(ipv6), _ip_address(instance.address))
+        addresses = (parse_ip(ipv6), parse_ip(instance.address))
         records = [address_record(address, self._ttl) for address in addresses if address]
         names = self._encoded(own.difference(of_service, lost))
         return dict.fromkeys(names, Secondary({kind_of(one): [one] for one in records}))
@@ -229,7 +230,7 @@ class Encoder:
         """With `targetstrip`, SkyDNS shortens the name of the host, or for an address the name of the key."""
         if not service.target_strip:
             return host
-        name = ".".join([*reversed(path), self._domain]) if _ip_address(service.host) else service.host
+        name = ".".join([*reversed(path), self._domain]) if parse_ip(service.host) else service.host
         labels = name.rstrip(".").split(".")
         try:
             return encode_name(".".join(labels[service.target_strip :] or labels))
@@ -251,7 +252,7 @@ class Encoder:
 @lru_cache(CACHED)
 def _encode_host(host: str, domain: str) -> tuple[IPv4Address | IPv6Address | None, bytes, bytes]:
     """Its address, its name, and the reverse name of the address. Raises ValueError."""
-    address = _ip_address(host)
+    address = parse_ip(host)
     if address is None:
         return None, encode_name(host), b""
     label = address.exploded.replace(".", "-").replace(":", "-")
@@ -274,13 +275,6 @@ def _text_records(texts: Iterable[str], ttl: int) -> Iterator[bytes]:
     for text in texts:
         with suppress(ValueError):
             yield text_record(text, ttl)
-
-
-def _ip_address(host: str) -> IPv4Address | IPv6Address | None:
-    try:
-        return ip_address(host)
-    except ValueError:
-        return None
 
 
 def _skydns_fields(value: str) -> dict[str, Any]:

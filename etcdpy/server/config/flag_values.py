@@ -7,7 +7,6 @@ Numbers and booleans have the syntax of Go 1.19's `strconv`. Nothing here knows 
 from __future__ import annotations
 
 import difflib
-import ipaddress
 import re
 import sys
 from collections.abc import Callable, Mapping
@@ -16,6 +15,7 @@ from typing import Any, NamedTuple, TypeVar
 from etcdpy.base.golang.duration import parse_duration
 from etcdpy.base.golang.quote import quote
 from etcdpy.base.golang.url import UnusableUrl, Url, parse_socket_url
+from etcdpy.base.names.spelling import parse_ip
 
 _TRUE = frozenset(("1", "t", "T", "TRUE", "true", "True"))
 _FALSE = frozenset(("0", "f", "F", "FALSE", "false", "False"))
@@ -252,7 +252,7 @@ def listen_urls(value: str) -> tuple[Url, ...]:
     """URLs on which this member listens, separated by commas. Their hosts must be IP addresses or localhost."""
     urls = _urls(",".join(map(_for_listening, value.split(","))))
     for url in urls:
-        if not url.is_unix and url.host != "localhost" and not _is_address(url.host):
+        if not url.is_unix and url.host != "localhost" and not parse_ip(url.host):
             raise ValueError(f"expected IP in URL for binding ({url})")
     return urls
 
@@ -265,14 +265,6 @@ def _for_listening(url: str) -> str:
 
 def optional_listen_urls(value: str) -> tuple[Url, ...]:
     return listen_urls(value) if value.strip() else ()
-
-
-def _is_address(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return True
 
 
 def initial_cluster(value: str) -> Mapping[str, tuple[str, ...]]:

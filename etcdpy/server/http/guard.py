@@ -20,7 +20,6 @@ the check that `Host` has escaped.
 
 from __future__ import annotations
 
-import ipaddress
 import logging
 import re
 from collections.abc import Iterable
@@ -28,6 +27,7 @@ from typing import Final
 
 from cluster.process.log_limit import LogLimit
 from etcdpy.base.moved import logger_name
+from etcdpy.base.names.spelling import parse_ip
 from etcdpy.server.process.limited_warnings import REPEAT_SECONDS
 from etcdpy.server.process.record import REFUSALS
 from etcdpy.server.process.scheduler import Share
@@ -108,8 +108,4 @@ def _is_local_name(name: str) -> bool:
 def _needs_no_dns(name: str) -> bool:
     if name in ("localhost", "127.0.0.1"):  # parsing an address would slow each new connection
         return True
-    try:
-        ipaddress.ip_address(name.partition("%")[0])
-    except ValueError:
-        return False
-    return True
+    return parse_ip(name.partition("%")[0]) is not None

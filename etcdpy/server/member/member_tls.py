@@ -7,7 +7,6 @@ even without `--peer-client-cert-auth`. Without `--peer-trusted-ca-file`, they u
 from __future__ import annotations
 
 import datetime
-import ipaddress
 import logging
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -23,6 +22,7 @@ from cluster.tls.loader import Loader
 from etcdpy.base.golang import openssl, pem
 from etcdpy.base.golang.url import Url
 from etcdpy.base.moved import logger_name
+from etcdpy.base.names.spelling import parse_ip
 from etcdpy.base.pki.certificates import Period, PkiError, hosts_of, self_signed
 from etcdpy.base.pki.files import DIRECTORY_MODE, PairFiles, read_pair, write_pair
 from etcdpy.server.config.config import Config
@@ -142,10 +142,8 @@ def _calling_warnings(tls: Tls) -> Iterator[str]:
 
 
 def is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host.lower() == "localhost"
+    address = parse_ip(host)
+    return address.is_loopback if address else host.lower() == "localhost"
 
 
 def _checked(config: TlsConfig, port: str) -> Tls:
