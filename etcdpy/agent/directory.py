@@ -20,6 +20,7 @@ from enum import StrEnum
 from pathlib import Path
 
 from etcdpy.agent.errors import AgentError
+from etcdpy.base.files import descriptor
 from etcdpy.base.pki.files import DIRECTORY_MODE, FILE_MODE, PairFiles
 from etcdpy.base.system import sync
 
@@ -269,11 +270,8 @@ def _staged(path: Path) -> Path:
 
 
 def _sync_folder(path: Path) -> None:
-    folder = os.open(path, os.O_RDONLY)
-    try:
+    with descriptor(path) as folder:
         sync(folder)
-    finally:
-        os.close(folder)
 
 
 def _delete(path: Path) -> None:

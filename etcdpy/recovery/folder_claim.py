@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Final
 
 from cluster.storage.disk import RealDisk, replace_file
+from etcdpy.base.files import descriptor
 from etcdpy.recovery.archive.folder import LOCK, timelines
 from etcdpy.recovery.archive.segments import OPEN
 from etcdpy.recovery.save import CannotSave
@@ -120,11 +121,8 @@ def _shows_life(paths: list[Path]) -> bool:
 
 
 def _touched_at(path: Path) -> int:
-    handle = os.open(path, os.O_RDONLY)  # NFS refreshes its cache of attributes only at an open
-    try:
+    with descriptor(path) as handle:  # NFS refreshes its cache of attributes only at an open
         return os.fstat(handle).st_mtime_ns
-    finally:
-        os.close(handle)
 
 
 def _fence(runs: list[Path]) -> None:

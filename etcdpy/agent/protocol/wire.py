@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-import os
 import socket
 import ssl
 from collections import Counter
@@ -25,6 +24,7 @@ from cryptography import x509
 from etcdpy.agent.addresses import AGENT_PORT
 from etcdpy.agent.errors import AgentError, Duplicate, Removed, Unreachable
 from etcdpy.agent.trust.credentials import ROOT
+from etcdpy.base.files import descriptor
 from etcdpy.base.golang.openssl import describe
 from etcdpy.base.moved import logger_name
 from etcdpy.base.names import aio
@@ -115,11 +115,8 @@ async def _read(reader: asyncio.StreamReader, limit: int) -> Message:
 @contextmanager
 def _short(path: Path) -> Iterator[str]:
     """The path of a Unix socket may have only 107 bytes."""
-    folder = os.open(path.parent, os.O_RDONLY)
-    try:
+    with descriptor(path.parent) as folder:
         yield f"/proc/self/fd/{folder}/{path.name}"
-    finally:
-        os.close(folder)
 
 
 @contextmanager

@@ -6,11 +6,8 @@ certificate on disk always has its key. A renewal changes one block of a file, a
 
 from __future__ import annotations
 
-import contextlib
 import os
-import secrets
 import stat
-from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -18,7 +15,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from etcdpy.base import system
+from etcdpy.base.files import staged
 from etcdpy.base.golang import pem
 from etcdpy.base.pki.certificates import KeyPair, PkiError
 
@@ -54,7 +51,7 @@ def write_pair(files: PairFiles, pair: KeyPair, replace: bool = False) -> None:
         refuse_existing(files)
     files.certificate.parent.mkdir(mode=DIRECTORY_MODE, parents=True, exist_ok=True)
     key = pair.key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    with _staged(files.key, key) as new_key, _staged(files.certificate, pair.certificate.public_bytes(_PEM)) as new:
+    with staged(files.key, key) as new_key, staged(files.certificate, pair.certificate.public_bytes(_PEM)) as new:
         files.certificate.unlink(missing_ok=True)  # so that it is never on disk together with the new key
         os.replace(new_key, files.key)
         os.replace(new, files.certificate)
@@ -68,13 +65,13 @@ def replace_certificate(path: Path, old: x509.Certificate, new: x509.Certificate
     for block in reversed(pem.blocks(data)):
         if block.label == _CERTIFICATE and x509.load_pem_x509_certificate(block.text) == old:
             data = pem.replaced(data, block, new.public_bytes(_PEM))
-    with _staged(path, data) as staged:
+    with staged(path, data) as temporary:
         try:
-            os.chown(staged, before.st_uid, before.st_gid)
+            os.chown(temporary, before.st_uid, before.st_gid)
         except PermissionError:
             raise PkiError(f"cannot keep the owner and the group of {path}: run this as root") from None
-        staged.chmod(stat.S_IMODE(before.st_mode))
-        os.replace(staged, path)
+        temporary.chmod(stat.S_IMODE(before.st_mode))
+        os.replace(temporary, path)
 
 
 def read_pair(files: PairFiles) -> KeyPair:
@@ -109,18 +106,3 @@ def _read(path: Path) -> bytes:
         return path.read_bytes()
     except OSError as error:
         raise PkiError(f"cannot read {path}: {error.strerror}") from None
-
-
-@contextlib.contextmanager
-def _staged(path: Path, data: bytes) -> Iterator[Path]:
-    """A complete temporary file beside `path`. It is deleted unless the caller renames it."""
-    temporary = path.with_name(f".{path.name}.{secrets.token_hex(8)}")
-    handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, FILE_MODE)
-    try:
-        with open(handle, "wb") as file:
-            file.write(data)
-            file.flush()
-            system.sync(file.fileno())
-        yield temporary
-    finally:
-        temporary.unlink(missing_ok=True)

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import os
-import tempfile
 from pathlib import Path
 from typing import Final
 
-from etcdpy.base.system import sync
+from etcdpy.base.files import staged
 from etcdpy.cli.config.values import Document, Literal, Null, Value, quoted, with_types
 from etcdpy.cli.config.variables import as_assignments, variables_of
 
@@ -44,13 +43,5 @@ def replace_file(path: Path, text: str) -> None:
     is_descriptor = path.is_symlink() and os.readlink(path).startswith(("/proc/", "fd/"))  # such as /dev/stdout
     if is_descriptor or (path.exists() and not path.is_file()):
         raise OSError("it exists, and is not a regular file")
-    handle, temporary = tempfile.mkstemp(dir=path.parent, prefix=".etcdpyctl-")
-    try:
-        with open(handle, "wb") as file:
-            file.write(text.encode())
-            file.flush()
-            sync(handle)
+    with staged(path, text.encode()) as temporary:
         os.replace(temporary, path)
-    except BaseException:
-        os.unlink(temporary)
-        raise

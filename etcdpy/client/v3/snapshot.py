@@ -9,11 +9,11 @@ import errno
 import hashlib
 import os
 import secrets
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from typing import Final, Self
 
 from etcdpy.base import system
+from etcdpy.base.files import descriptor
 from etcdpy.base.protocol import methods
 from etcdpy.client.errors import EtcdError, Unavailable
 from etcdpy.client.flow import Flow, Messages, Receive, now
@@ -90,11 +90,11 @@ class Download:
         self._file.flush()
         system.sync(self._file.fileno())
         if self._readable != self._part:
-            with _directory(OWN_FILES) as files:  # see O_TMPFILE in open(2)
+            with descriptor(OWN_FILES) as files:  # see O_TMPFILE in open(2)
                 os.link(str(self._file.fileno()), self._part, src_dir_fd=files, follow_symlinks=True)
         self._file.close()
         os.replace(self._part, self._path)
-        with suppress(PermissionError), _directory(os.path.dirname(self._path)) as folder:  # Windows opens none
+        with suppress(PermissionError), descriptor(os.path.dirname(self._path)) as folder:  # Windows opens none
             system.sync(folder)
 
     def _create(self, part: str, flags: int) -> int:
@@ -129,12 +129,3 @@ class Download:
         data = self._last + blob
         self._hash.update(data[:-DIGEST_BYTES])
         self._last = data[-DIGEST_BYTES:]
-
-
-@contextmanager
-def _directory(path: str) -> Iterator[int]:
-    handle = os.open(path, os.O_RDONLY)
-    try:
-        yield handle
-    finally:
-        os.close(handle)
