@@ -165,12 +165,8 @@ class Leases:
             raise RequestError(LEASE_NOT_FOUND)
         return lease
 
-    def by_deadline(self) -> list[int]:
-        """All ids. The lease that ends first comes first."""
-        return [id for ids in self.slices_by_deadline() for id in ids]
-
     def slices_by_deadline(self) -> Iterator[list[int]]:
-        """Like `by_deadline`, in slices, which may be empty. Leases may change between two of them."""
+        """Yield all ids in order of expiry, in slices that may be empty. Leases may change between two slices."""
         leases = list(self._leases.values())
         parts: list[list[tuple[int, int]]] = []
         for first in range(0, len(leases), LEASES_AT_ONCE):

@@ -17,7 +17,7 @@ def test_leases_are_listed_by_their_present_deadline() -> None:
     for id, ttl in ((7, 30), (8, 10), (9, 20)):
         leases.grant(id, ttl, 0)
     leases.renew([8], 15 * SECOND)
-    assert leases.by_deadline() == [9, 8, 7]
+    assert [lease for ids in leases.slices_by_deadline() for lease in ids] == [9, 8, 7]
 
 
 def test_the_remaining_time_is_rounded_down_and_never_negative() -> None:
