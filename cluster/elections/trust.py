@@ -96,6 +96,7 @@ class Serve(NamedTuple):
     """Use the volume, or bootstrap on an empty one. With a `refusal`, do so without this peer."""
 
     refusal: str = ""
+    is_swapped: bool = False
 
 
 class Wait(NamedTuple):
@@ -214,9 +215,47 @@ def _on_intact_files(own: Volume, survey: Survey) -> Verdict:
     is_anothers = places(owner.peer_urls) != here and any(
         places(one.get(flags.name, ())) == here and one.get(owner.name) == owner.peer_urls for one in rosters
     )
-    if is_anothers and _holders(flags, survey.listed or {}).isdisjoint(owner.peer_urls):
+    if not is_anothers:
+        return Serve() if _matches_flags(own, flags) else _on_unexpected_files(own, survey)
+    if _holders(flags, survey.listed or {}).isdisjoint(owner.peer_urls):
         return Wait(_belongs_to(owner), True)
+    return Serve(is_swapped=True)
+
+
+def _matches_flags(own: Volume, flags: Flags) -> bool:
+    """Whether the files fit the peers and the token in the flags, so that startup needn't wait for any peer."""
+    founders, members = flags.founders, own.members.members
+    peers = places(url for name, urls in flags.initial.items() if name != flags.name for url in urls)
+    if own.ids is None or own.ids.cluster_id == founders.cluster_id or not peers:
+        return True
+    has_token = not flags.is_new or any(founders.get(member.id) for member in members)
+    return has_token and any(peers & places(member.peer_urls) for member in members)
+
+
+def _on_unexpected_files(own: Volume, survey: Survey) -> Verdict:
+    """The flags may just be outdated, so only a quorum of another cluster makes the member wait. Once it waits, and
+    has a `reason`, it keeps waiting while any member of that cluster runs."""
+    if survey.listed is None:
+        return Wait("asking the peers")
+    if own.ids is None or _of_own_cluster(own, survey.flags, survey.listed):
+        return Serve()
+    reports = {
+        url: one for url, one in survey.listed.items() if isinstance(one, Report) and _listed_here(survey.flags, one)
+    }
+    for url, report in reports.items():
+        running = [member for member in report.members if reports.keys() & member.peer_urls]
+        if report.is_leader or len(running) > len(report.members) // 2 or own.reason:
+            return Wait(
+                f"the files belong to cluster {own.ids.cluster_id:x}, but {url} lists this member in cluster"
+                f" {report.cluster_id:x}: mount the right volume, or move the files away and replace the member",
+                True,
+            )
     return Serve()
+
+
+def _listed_here(flags: Flags, report: Report) -> Member | None:
+    """The report's member with this member's peer URLs. Unlike `Flags.locate`, it needs no DNS."""
+    return next((one for one in report.members if places(one.peer_urls) == places(flags.peer_urls)), None)
 
 
 def _holders(flags: Flags, responses: Responses) -> set[str]:
@@ -238,7 +277,9 @@ def _before_bootstrap(own: Volume, survey: Survey) -> Verdict:
     if holders := _holders(flags, survey.listed or {}):
         return Stop(_FILES_ELSEWHERE.format(min(holders)))
     for url, report in _of_own_cluster(own, flags, survey.listed or {}).items():
-        if report.cluster_id == flags.founders.cluster_id:
+        listed = _listed_here(flags, report)
+        was_added = listed is not None and not listed.has_started and not flags.founders.get(listed.id)
+        if report.cluster_id == flags.founders.cluster_id and not was_added:
             continue
         try:
             listed = flags.locate(report.membership)

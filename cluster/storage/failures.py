@@ -50,8 +50,9 @@ REBUILD = "run `etcdpyctl member rebuild`, which replaces the member by one with
 
 WITHOUT_QUORUM = (
     "If most members have lost data, for example after a rollback to VM backups, no quorum can replace them: restart"
-    " the member with the newest data with --force-new-cluster, then empty the others, register each with"
-    " `etcdpyctl member add`, and start it with --initial-cluster-state existing (docs/run/recovery.md)"
+    " the member with the newest data with --force-new-cluster --force-new-cluster-bump-revision=1000000000, then"
+    " empty the others, register each with `etcdpyctl member add`, and start it with"
+    " --initial-cluster-state existing (docs/run/recovery.md)"
 )
 
 

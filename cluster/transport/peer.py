@@ -112,6 +112,12 @@ class Peer:
             )
         self._stated_urls = others
 
+    def check_swap(self, own_registered_urls: Sequence[str]) -> None:
+        """If this process runs at the member's URLs, look for the member at ours. Otherwise, two members with each
+        other's volumes would only call themselves."""
+        if places(self._known_urls) == places(self._identity.peer_urls) != places([_DEFAULT_URL]):
+            self.called_from(own_registered_urls)
+
     def update(self, urls: Sequence[str]) -> None:
         """Changes the URLs for the next connection. The present one stays, as in etcd: the member listens on its new
         URLs only after a restart, and until then it needs our messages, also to learn that the change is committed."""

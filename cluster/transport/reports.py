@@ -20,6 +20,8 @@ from cluster.transport.questions import ask_members, is_etcd
 
 PATH: Final = "/raft/rejoin"
 REPORT_SECONDS: Final = 3.0
+STARTUP_SURVEY_SECONDS: Final = 1.0
+"""A silent peer delays a member that could start for at most this long."""
 REPLACEMENT_SECONDS: Final = 20.0
 
 

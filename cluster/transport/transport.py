@@ -95,6 +95,7 @@ class Transport:
         self._snapshots = snapshots
         self._random = random
         self._removed: set[int] = set()
+        self._registered_urls: tuple[str, ...] = ()  # this member's, in the membership
         self._peers: dict[int, Peer] = {}
         self._streams: dict[int, asyncio.Task[None]] = {}
         self._inbound: dict[int, InboundStream] = {}
@@ -115,6 +116,7 @@ class Transport:
         No connection is opened before `start`. This member's own ID is ignored.
         """
         if member_id == self.identity.member_id:
+            self._registered_urls = tuple(urls)
             return
         self._removed.discard(member_id)
         if member_id in self._peers:
@@ -365,7 +367,9 @@ class Transport:
             inbound.close()
 
     def _start_stream(self, loop: asyncio.AbstractEventLoop, member_id: int) -> None:
-        self._streams[member_id] = loop.create_task(self._peers[member_id].run())
+        peer = self._peers[member_id]
+        peer.check_swap(self._registered_urls)
+        self._streams[member_id] = loop.create_task(peer.run())
 
     def _refused_by_peer(self, status: int) -> None:
         if status == GONE:

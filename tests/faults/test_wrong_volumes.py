@@ -273,6 +273,49 @@ def test_a_swap_keeps_the_quorum_and_an_emptied_member_says_where_its_files_are(
             check_replaced(cluster, b, lost_id)
 
 
+def test_swapped_members_reach_each_other():
+    with Cluster() as cluster:
+        write(cluster)
+        a, b, c = cluster.members
+        a.kill()
+        for member in (b, c):
+            put_away(member, "swapped")
+        shutil.move(f"{b.data_dir}.swapped", c.data_dir)
+        shutil.move(f"{c.data_dir}.swapped", b.data_dir)
+        start(b, c)
+        check_keys(b, c)
+
+
+@pytest.mark.parametrize(
+    ("origin", "flags"),
+    [("one member", []), ("another token", FLAGS), long("one member", FLAGS), long("three members", [])],
+)
+def test_a_volume_of_another_cluster_stays_out_until_the_right_one_is_back(origin, flags):
+    with Cluster(flags=flags, start=False) as cluster:
+        a, b, c = cluster.members
+        if origin == "another token":
+            cluster.start()
+            for member in cluster.members:
+                put_away(member, "leftover")
+                member.command.append("--initial-cluster-token=second")
+        else:
+            with Cluster(1 if origin == "one member" else 3) as other:
+                other.kill()
+                shutil.move(other.members[0].data_dir, f"{c.data_dir}.leftover")
+        cluster.start()
+        write(cluster)
+        restart_on_leftovers(c)
+        eventually(lambda: "waiting to join" in c.log_text or c.ask("/version"), "a verdict")
+        assert "the files belong to cluster" in c.log_text
+        with pytest.raises(ConnectionError):
+            c.get("/")
+        (c.data_dir / "member").rename(cluster.directory / "unwanted")
+        shutil.move(f"{c.data_dir}.real/member", c.data_dir)
+        check_keys(a, b, c)
+        assert not set_aside(cluster)
+        assert "each other's volumes" not in c.log_text
+
+
 @pytest.mark.long
 def test_a_member_that_returns_to_an_emptied_majority_keeps_its_data_and_can_continue_alone():
     with Cluster() as cluster:

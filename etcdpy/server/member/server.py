@@ -38,7 +38,7 @@ from cluster.storage.snapshot_format import CorruptSnapshot
 from cluster.storage.syncer import WorkerThread
 from cluster.transport.dial import Connect, Dialler, open_connection
 from cluster.transport.handler import peer_handler
-from cluster.transport.reports import survey
+from cluster.transport.reports import STARTUP_SURVEY_SECONDS, survey
 from etcdpy import __version__
 from etcdpy.base.compiled import is_compiled
 from etcdpy.base.moved import logger_name
@@ -84,8 +84,6 @@ log = logging.getLogger(logger_name(__name__))
 REQUEST_GRACE_SECONDS = 5.0
 """A request waits for two election timeouts and this time, as in etcd."""
 POLL_SECONDS = 0.01
-SURVEY_SECONDS = 1.0
-"""Before it bootstraps, a member waits this long for peers that may already run, as in etcd."""
 
 
 async def serve(config: Config, connect: Connect = open_connection, *, ends_process: bool = False) -> int:
@@ -186,7 +184,7 @@ async def _force_new_cluster(config: Config, assembly: Assembly, bump: ForcedBum
 
 async def _refuse_second_cluster(config: Config, assembly: Assembly) -> None:
     flags = flags_of(config, is_first_start=True)._replace(may_replace=False)
-    responses = await survey(other_peer_urls(assembly.initial), assembly.dialler, SURVEY_SECONDS)
+    responses = await survey(other_peer_urls(assembly.initial), assembly.dialler, STARTUP_SURVEY_SECONDS)
     if isinstance(verdict := decide(Volume(State.EMPTY), Survey(flags, responses)), Stop):
         raise CannotJoin(verdict.reason)
 

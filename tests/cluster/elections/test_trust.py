@@ -136,6 +136,31 @@ def test_another_members_files_are_used_only_if_that_member_holds_this_ones():
         assert isinstance(verdict, Serve) == ((url, home) == (URL_C, (URL_B,)))
 
 
+def test_files_of_another_cluster_wait_only_while_the_peers_run_a_cluster_that_lists_this_member():
+    other = Membership.bootstrap(INITIAL, "another token")
+    own = Volume(State.INTACT, ids=Metadata(other.cluster_id, member_at((URL_C,), other).id), members=other)
+    kin, unrelated = FOLLOWER._replace(cluster_id=other.cluster_id), LEADER._replace(members=(A, B))
+    assert isinstance(decide(own, Survey(FLAGS)), Wait)
+    for peers in itertools.product(["down", WAITING, FOLLOWER, LEADER, kin, unrelated], repeat=2):
+        has_quorum = LEADER in peers or peers == (FOLLOWER, FOLLOWER)
+        assert isinstance(step(own, *peers), Wait) == (has_quorum and kin not in peers)
+        keeps_waiting = (LEADER in peers or FOLLOWER in peers) and kin not in peers
+        assert isinstance(step(own._replace(reason="it waits"), *peers), Wait) == keeps_waiting
+
+
+def test_a_member_whose_flags_match_its_files_starts_without_asking():
+    own = Volume(State.INTACT, ids=DAMAGED.ids, members=CLUSTER)
+    grown = FLAGS._replace(initial=INITIAL | {"d": ("http://127.0.0.1:4",)})
+    for flags in (FLAGS, grown, grown._replace(is_new=False, token="unused")):
+        assert decide(own, Survey(flags)) == Serve()
+
+
+def test_a_founder_that_was_added_again_does_not_bootstrap_with_its_old_id():
+    flags = FLAGS._replace(may_replace=False)
+    assert "state existing" in step(EMPTY, LEADER._replace(members=(A, B, SUCCESSOR)), flags=flags).reason
+    assert step(EMPTY, LEADER._replace(members=(A, B, C._replace(client_urls=()))), flags=flags) == Serve()
+
+
 def test_a_report_of_release_0_8_has_no_history():
     fields = json.loads(LEADER.encode())
     del fields["histories"], fields["runs"], fields["home"]

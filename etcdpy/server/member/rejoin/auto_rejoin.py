@@ -7,16 +7,17 @@ import gc
 import logging
 from functools import partial
 
-from cluster.elections.trust import Flags, State, Stop, Survey, Volume, Wait, decide
+from cluster.elections.trust import Flags, Serve, State, Stop, Survey, Volume, Wait, decide
 from cluster.members.membership import Membership
 from cluster.recovery.volume import read_volume, state_after
 from cluster.start.assembly import Assembly
-from cluster.start.bootstrap import CannotJoin, member_at
+from cluster.start.bootstrap import CannotJoin, member_at, other_peer_urls
 from cluster.storage.data_dir import DataDir
 from cluster.storage.disk import RealDisk
 from cluster.storage.durable import storage_exists
 from cluster.storage.failures import DataLost, StorageFailed
 from cluster.storage.inspection import REPLACED
+from cluster.transport.reports import STARTUP_SURVEY_SECONDS, survey
 from etcdpy.server.config.config import Config
 from etcdpy.server.member.initial_check import DataDiffers
 from etcdpy.server.member.member_tls import MemberTls
@@ -102,8 +103,15 @@ class AutoRejoin:
         flags = flags_of(self._config, is_first_start=is_first, uses_certificates=has_tls)
         if not isinstance(decide(own, Survey(flags)), Wait):
             return True
+        if own.state is State.INTACT:
+            responses = await survey(other_peer_urls(assembly.initial), assembly.dialler, STARTUP_SURVEY_SECONDS)
+            if (verdict := decide(own, Survey(flags, responses))) == Serve():
+                return True
+            own = own._replace(reason=verdict.reason) if isinstance(verdict, Wait) else own
+        return await self._wait(Waiting(self._config, assembly, tls, own, flags, seen), own.state)
+
+    async def _wait(self, waiting: Waiting, state: State) -> bool:
         gc.enable()  # the wait may last for days
-        waiting = Waiting(self._config, assembly, tls, own, flags, seen)
         task = asyncio.create_task(waiting.run())
         stopped = asyncio.Event()
 
@@ -118,7 +126,7 @@ class AutoRejoin:
             if not stopped.is_set():
                 raise
         except CannotJoin:
-            if own.state is not State.REMOVED:
+            if state is not State.REMOVED:
                 raise
             return False
         self.count += waiting.is_replaced

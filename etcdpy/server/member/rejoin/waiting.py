@@ -137,7 +137,7 @@ class Waiting:
                 if len(self._flags.initial) == 1 and self._age < LISTEN_SECONDS:
                     return Wait("listening for members of an existing cluster")
                 create_first_member(RealDisk(), self._directory, self._initial, StateMachine(Store()).dump())
-            case Serve() if state is State.INTACT:
+            case Serve(is_swapped=True):
                 log.warning(
                     "this member and a peer have each other's volumes: swap them back",
                     extra={"fields": {"peer": self._own.owner.name}},
