@@ -228,29 +228,30 @@ def _matches_flags(own: Volume, flags: Flags) -> bool:
     peers = places(url for name, urls in flags.initial.items() if name != flags.name for url in urls)
     if own.ids is None or own.ids.cluster_id == founders.cluster_id or not peers:
         return True
-    has_token = not flags.is_new or any(founders.get(member.id) for member in members)
-    return has_token and any(peers & places(member.peer_urls) for member in members)
+    return any(founders.get(one.id) for one in members) and any(peers & places(one.peer_urls) for one in members)
 
 
 def _on_unexpected_files(own: Volume, survey: Survey) -> Verdict:
     """The flags may just be outdated, so only a quorum of another cluster makes the member wait. Once it waits, and
-    has a `reason`, it keeps waiting while any member of that cluster runs."""
+    has a `reason`, only a peer of its own cluster releases it. A fresh restore is meant to replace that quorum."""
+    if own.ids is None or (own.directory.origin == Origin.RESTORED and not own.directory.id):
+        return Serve()
     if survey.listed is None:
         return Wait("asking the peers")
-    if own.ids is None or _of_own_cluster(own, survey.flags, survey.listed):
+    reports = {url: one for url, one in survey.listed.items() if isinstance(one, Report)}
+    if any(one.cluster_id == own.ids.cluster_id for one in reports.values()):
         return Serve()
-    reports = {
-        url: one for url, one in survey.listed.items() if isinstance(one, Report) and _listed_here(survey.flags, one)
-    }
-    for url, report in reports.items():
-        running = [member for member in report.members if reports.keys() & member.peer_urls]
-        if report.is_leader or len(running) > len(report.members) // 2 or own.reason:
+    listing = {url: one for url, one in reports.items() if _listed_here(survey.flags, one)}
+    for url, report in listing.items():
+        running = [member for member in report.members if listing.keys() & member.peer_urls]
+        if report.is_leader or len(running) > len(report.members) // 2:
             return Wait(
                 f"the files belong to cluster {own.ids.cluster_id:x}, but {url} lists this member in cluster"
-                f" {report.cluster_id:x}: mount the right volume, or move the files away and replace the member",
+                f" {report.cluster_id:x}: mount the right volume. If the files are right, correct --initial-cluster and"
+                " its token. To discard them, move them away, and replace the member",
                 True,
             )
-    return Serve()
+    return Wait(own.reason, True) if own.reason else Serve()
 
 
 def _listed_here(flags: Flags, report: Report) -> Member | None:

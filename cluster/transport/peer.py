@@ -73,6 +73,7 @@ class Peer:
         self.member_id = member_id
         self._known_urls = tuple(urls)
         self._stated_urls: tuple[str, ...] = ()
+        self._guessed_urls: tuple[str, ...] = ()  # only for dialling: they vouch for no caller's certificate
         self.active_since: float | None = None
         self.outbound = Outbound(member_id, stats, on_unreachable)
         self._identity = identity
@@ -101,10 +102,8 @@ class Peer:
 
     def called_from(self, urls: Sequence[str]) -> None:
         """The member states these URLs. If it has moved, it needs our messages there to change its URLs in the
-        cluster. A URL with another scheme is ignored, so that TLS is never given up."""
-        schemes = tuple(f"{url.partition(':')[0]}:" for url in self._known_urls)
-        known = places((*self._known_urls, _DEFAULT_URL))
-        others = tuple(url for url in urls if not places([url]) <= known and url.startswith(schemes))
+        cluster."""
+        others = self._other_urls(urls)
         if others and others != self._stated_urls:
             log.warning(
                 "peer advertises other URLs than the cluster has for it: if it has moved, run `etcdctl member update`",
@@ -112,17 +111,23 @@ class Peer:
             )
         self._stated_urls = others
 
+    def _other_urls(self, urls: Sequence[str]) -> tuple[str, ...]:
+        """A URL with another scheme is ignored, so that TLS is never given up."""
+        schemes = tuple(f"{url.partition(':')[0]}:" for url in self._known_urls)
+        known = places((*self._known_urls, _DEFAULT_URL))
+        return tuple(url for url in urls if not places([url]) <= known and url.startswith(schemes))
+
     def check_swap(self, own_registered_urls: Sequence[str]) -> None:
         """If this process runs at the member's URLs, look for the member at ours. Otherwise, two members with each
         other's volumes would only call themselves."""
         if places(self._known_urls) == places(self._identity.peer_urls) != places([_DEFAULT_URL]):
-            self.called_from(own_registered_urls)
+            self._guessed_urls = self._other_urls(own_registered_urls)
 
     def update(self, urls: Sequence[str]) -> None:
         """Changes the URLs for the next connection. The present one stays, as in etcd: the member listens on its new
         URLs only after a restart, and until then it needs our messages, also to learn that the change is committed."""
         if self._known_urls != tuple(urls):
-            self._known_urls, self._stated_urls = tuple(urls), ()
+            self._known_urls, self._stated_urls, self._guessed_urls = tuple(urls), (), ()
             self.wake()
 
     def wake(self) -> None:
@@ -144,7 +149,7 @@ class Peer:
     async def _attempt(self) -> float:
         """Tries the URLs in order, and uses the first connection until it is lost. Returns how many seconds it
         lasted."""
-        for url in self.urls:
+        for url in dict.fromkeys((*self.urls, *self._guessed_urls)):
             connection = await self._dial(url)
             if connection is not None:
                 return await self._hold(connection, url)

@@ -12,7 +12,7 @@ from cluster.elections.trust import Flags, Handshake, Replace, Serve, State, Sto
 from cluster.members.cluster_version import FIRST, Version
 from cluster.members.membership import Member, Membership, successor_id
 from cluster.start.bootstrap import member_at
-from cluster.storage.directory_file import Directory, KnownPeer
+from cluster.storage.directory_file import Directory, KnownPeer, Origin
 from cluster.storage.wal.repair import Metadata
 from cluster.transport.dial import DialError
 from cluster.transport.handshake import token_hash
@@ -136,22 +136,24 @@ def test_another_members_files_are_used_only_if_that_member_holds_this_ones():
         assert isinstance(verdict, Serve) == ((url, home) == (URL_C, (URL_B,)))
 
 
-def test_files_of_another_cluster_wait_only_while_the_peers_run_a_cluster_that_lists_this_member():
+def test_files_of_another_cluster_wait_from_a_foreign_quorum_until_a_peer_has_their_cluster():
     other = Membership.bootstrap(INITIAL, "another token")
     own = Volume(State.INTACT, ids=Metadata(other.cluster_id, member_at((URL_C,), other).id), members=other)
-    kin, unrelated = FOLLOWER._replace(cluster_id=other.cluster_id), LEADER._replace(members=(A, B))
-    assert isinstance(decide(own, Survey(FLAGS)), Wait)
+    kin, unrelated = WAITING._replace(cluster_id=other.cluster_id), LEADER._replace(members=(A, B))
+    for is_new in (True, False):
+        assert isinstance(decide(own, Survey(FLAGS._replace(is_new=is_new))), Wait)
+    assert step(own._replace(directory=Directory(Origin.RESTORED)), LEADER) == Serve()
+    assert isinstance(step(own._replace(directory=Directory(Origin.RESTORED, id=1)), LEADER), Wait)
     for peers in itertools.product(["down", WAITING, FOLLOWER, LEADER, kin, unrelated], repeat=2):
         has_quorum = LEADER in peers or peers == (FOLLOWER, FOLLOWER)
         assert isinstance(step(own, *peers), Wait) == (has_quorum and kin not in peers)
-        keeps_waiting = (LEADER in peers or FOLLOWER in peers) and kin not in peers
-        assert isinstance(step(own._replace(reason="it waits"), *peers), Wait) == keeps_waiting
+        assert isinstance(step(own._replace(reason="it waits"), *peers), Wait) == (kin not in peers)
 
 
 def test_a_member_whose_flags_match_its_files_starts_without_asking():
     own = Volume(State.INTACT, ids=DAMAGED.ids, members=CLUSTER)
     grown = FLAGS._replace(initial=INITIAL | {"d": ("http://127.0.0.1:4",)})
-    for flags in (FLAGS, grown, grown._replace(is_new=False, token="unused")):
+    for flags in (FLAGS, grown, grown._replace(is_new=False)):
         assert decide(own, Survey(flags)) == Serve()
 
 

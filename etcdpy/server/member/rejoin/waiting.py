@@ -71,8 +71,9 @@ class Waiting:
         self._dialler = assembly.dialler
         self._replacement = Replacement(RealDisk(), assembly.directory)
         report = Report(flags.founders.cluster_id, (), Version.parse(__version__), token_hash(flags.token))
-        home = own.owner.peer_urls if own.state is State.INTACT else ()
-        report = report._replace(is_blank=own.state is State.EMPTY and flags.is_new, home=home)
+        report = report._replace(is_blank=own.state is State.EMPTY and flags.is_new)
+        if own.state is State.INTACT and own.ids:
+            report = report._replace(cluster_id=own.ids.cluster_id, home=own.owner.peer_urls)
         self._ports = WaitingPorts(config, tls, report)
         self._logged = LogLimit(REPEAT_SECONDS, MAX_REASONS)
         self._began = time.monotonic()
