@@ -62,6 +62,10 @@ class Flags(NamedTuple):
     def founders(self) -> Membership:
         return Membership.bootstrap(self.initial, self.token)
 
+    @property
+    def other_urls(self) -> set[str]:
+        return {url for name, urls in self.initial.items() if name != self.name for url in urls} - {*self.peer_urls}
+
 
 class Handshake(NamedTuple):
     """`known_id` is that of the peer's directory at the last handshake. `assumed` is the history that a member without
@@ -224,8 +228,7 @@ def _on_intact_files(own: Volume, survey: Survey) -> Verdict:
 
 def _matches_flags(own: Volume, flags: Flags) -> bool:
     """Whether the files fit the peers and the token in the flags, so that startup needn't wait for any peer."""
-    founders, members = flags.founders, own.members.members
-    peers = places(url for name, urls in flags.initial.items() if name != flags.name for url in urls)
+    founders, members, peers = flags.founders, own.members.members, places(flags.other_urls)
     if own.ids is None or own.ids.cluster_id == founders.cluster_id or not peers:
         return True
     return any(founders.get(one.id) for one in members) and any(peers & places(one.peer_urls) for one in members)
@@ -233,12 +236,12 @@ def _matches_flags(own: Volume, flags: Flags) -> bool:
 
 def _on_unexpected_files(own: Volume, survey: Survey) -> Verdict:
     """The flags may just be outdated, so only a quorum of another cluster makes the member wait. Once it waits, and
-    has a `reason`, only a peer of its own cluster releases it. A fresh restore is meant to replace that quorum."""
+    has a `reason`, only a configured peer of its own cluster releases it. A fresh restore replaces that quorum."""
     if own.ids is None or (own.directory.origin == Origin.RESTORED and not own.directory.id):
         return Serve()
     if survey.listed is None:
         return Wait("asking the peers")
-    reports = {url: one for url, one in survey.listed.items() if isinstance(one, Report)}
+    reports = {url: one for url in sorted(survey.flags.other_urls) if isinstance(one := survey.listed.get(url), Report)}
     if any(one.cluster_id == own.ids.cluster_id for one in reports.values()):
         return Serve()
     listing = {url: one for url, one in reports.items() if _listed_here(survey.flags, one)}

@@ -144,6 +144,8 @@ def test_files_of_another_cluster_wait_from_a_foreign_quorum_until_a_peer_has_th
         assert isinstance(decide(own, Survey(FLAGS._replace(is_new=is_new))), Wait)
     assert step(own._replace(directory=Directory(Origin.RESTORED)), LEADER) == Serve()
     assert isinstance(step(own._replace(directory=Directory(Origin.RESTORED, id=1)), LEADER), Wait)
+    for unconfigured in (URL_C, "http://127.0.0.1:9"):  # the member itself, or the cluster that lost this volume
+        assert isinstance(decide(own, Survey(FLAGS, {URL_A: LEADER, unconfigured: kin})), Wait)
     for peers in itertools.product(["down", WAITING, FOLLOWER, LEADER, kin, unrelated], repeat=2):
         has_quorum = LEADER in peers or peers == (FOLLOWER, FOLLOWER)
         assert isinstance(step(own, *peers), Wait) == (has_quorum and kin not in peers)
