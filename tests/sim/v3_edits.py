@@ -140,7 +140,7 @@ V3_EDITS = [
         "etcdpy.server.v3.lease_expiry:LeaseExpiry._ask_all",
         "if node.can_call else",
         "if False else",
-        seeds=300,
+        seeds=600,
     ),
     Edit(
         "v3_members_settle_at_once",
@@ -156,7 +156,7 @@ V3_EDITS = [
         "etcdpy.server.v3.lease_expiry:LeaseExpiry._is_away",
         "is_silent or seconds > node.request_timeout",
         "True",
-        seeds=300,
+        seeds=600,
     ),
     # Compaction.
     Edit(
