@@ -21,7 +21,7 @@ def descriptor(path: str | Path) -> Iterator[int]:
 @contextmanager
 def staged(path: Path, data: bytes) -> Iterator[Path]:
     """Write and sync a temporary file beside `path` that only its owner can read. It is deleted unless renamed."""
-    temporary = path.with_name(f".etcdpy-{os.urandom(8).hex()}")
+    temporary = path.with_name(f".{path.name[:50]}.{os.urandom(8).hex()}")  # a name may have 255 bytes
     try:
         with open(temporary, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
             file.write(data)
