@@ -183,3 +183,9 @@ def test_a_malformed_report_is_a_failed_request():
 def test_a_single_lost_entry_is_a_loss(known_index, verdict):
     own = Volume(State.INTACT, directory=Directory(id=7), last_index=100)
     assert isinstance(decide(own, Handshake(Introduction(1, 0, False, 7, 0, known_index))), verdict)
+
+
+def test_the_volume_of_an_earlier_cluster_of_one_at_the_same_address_waits():
+    alone = Membership.bootstrap({"c": (URL_C,)}, "token")
+    own = Volume(State.INTACT, ids=Metadata(alone.cluster_id, C.id), members=alone)
+    assert isinstance(step(own, LEADER), Wait)
