@@ -62,7 +62,13 @@ def trust_in(cluster: Cluster) -> str:
 
 
 @pytest.fixture
-def visit(tab: Page, cluster: Cluster) -> Iterator[Visit]:
+def expected() -> list[str]:
+    """The browser errors that `visit` allows. A test adds those that only it causes."""
+    return list(EXPECTED)
+
+
+@pytest.fixture
+def visit(tab: Page, cluster: Cluster, expected: list[str]) -> Iterator[Visit]:
     """Opens a view, such as `#/members`. No page may have an error, or break its Content Security Policy."""
     errors: list[str] = []
 
@@ -85,7 +91,7 @@ def visit(tab: Page, cluster: Cluster) -> Iterator[Visit]:
     tab.remove_listener("console", on_message)
     tab.goto("about:blank")
     tab.unroute_all()
-    assert [error for error in errors if not any(text in error for text in EXPECTED)] == []
+    assert [error for error in errors if not any(text in error for text in expected)] == []
 
 
 def log_in(page: Page, name: str, password: str) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
+from contextlib import ExitStack
 
 import pytest
 from playwright.sync_api import Page, Route, expect
@@ -134,12 +135,17 @@ def test_a_killed_leader_is_down_and_another_one_leads(visit: Visit, cluster: Cl
     expect(page.get_by_role("status")).to_have_text("3 of 3 members healthy")
 
 
-def test_the_page_goes_on_when_its_member_is_restarted(visit: Visit, cluster: Cluster, client: Client) -> None:
+def test_the_page_goes_on_when_its_member_is_restarted(visit, cluster, client, expected):
     page = visit("#/keys/")
     expect(page.get_by_role("status")).to_have_text("3 of 3 members healthy")
     cluster.members[0].kill()
     expect(page.get_by_role("status")).to_have_text(re.compile("No answer"))
-    cluster.members[0].start()
+    expected.append("status of 503")  # until the member has caught up
+    with ExitStack() as paused, page.expect_response(lambda response: response.status == 503):
+        for other in cluster.members[1:]:
+            other.pause()
+            paused.callback(other.resume)
+        cluster.members[0].start()
     expect(page.get_by_role("status")).to_have_text("3 of 3 members healthy")
     client.set("/after-the-restart", "x")
     expect(page.get_by_role("treeitem", name="after-the-restart")).to_be_visible()
