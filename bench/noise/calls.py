@@ -49,6 +49,10 @@ class Sizes(NamedTuple):
         return self.of(3_000)
 
     @property
+    def watches(self) -> int:
+        return self.of(4_000)
+
+    @property
     def v2_keys(self) -> int:
         return self.of(10_000)
 
@@ -160,7 +164,7 @@ def _watches(requests: list[Message]) -> V3Call:
 
 
 def _old_watches(sizes: Sizes) -> V3Call:
-    return _watches([{("key", 1): key(n), ("start_revision", 3): sizes.revision} for n in range(sizes.of(4000))])
+    return _watches([{("key", 1): key(n), ("start_revision", 3): sizes.revision} for n in range(sizes.watches)])
 
 
 def _stuffed(sizes: Sizes) -> V3Call:
@@ -190,7 +194,7 @@ KINDS: Final[Mapping[str, Kind]] = {
     "txn-compares": Kind(_comparisons, data="keys", command_ms=_MANY_KEYS_MS),
     "delete": Kind(_delete, data="keys", command_ms=_MANY_KEYS_MS),
     "watch-many": Kind(
-        lambda sizes: _watches([span(KEYS)] * sizes.of(4000)),
+        lambda sizes: _watches([span(KEYS)] * sizes.watches),
         command_ms=_ONE_REQUEST_MS,
         is_endless=True,
         trigger=_small_put,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from bench.noise.calls import KINDS
+from bench.noise.calls import KINDS, Sizes
 from bench.noise.others import SHARED_LOSS
 from bench.noise.trial import Latency, Seen
 from tests.jepsen.verdict import PASSED, Verdict, violated
@@ -18,11 +18,14 @@ FROZEN_MS: Final = 500
 LEAST_REQUESTS: Final = 10
 BULK: Final = ("txn-", "lease-renew", "unknown-fields")
 """A burst of these has 100,000 operations or fields and more. A renewal on the same connection waits behind them."""
+BULK_WATCHES: Final = 100_000
+CROWD: Final = 100
+"""Among so many busy connections, the turns of one can be seconds apart."""
 
 
 def promise_kept(seen: Seen) -> Verdict:
     """The reason does not name the draw."""
-    losses = [loss for loss in seen.losses if loss != SHARED_LOSS or not seen.draw.rpc.startswith(BULK)]
+    losses = [loss for loss in seen.losses if loss != SHARED_LOSS or not _is_bulk(seen)]
     timely = [
         *([f"{seen.elections} elections"] if seen.elections else []),
         *([f"lost {', '.join(losses)}"] if losses else []),
@@ -45,6 +48,12 @@ def promise_kept(seen: Seen) -> Verdict:
 def slowest(seen: Seen) -> Latency:
     """Without the machine's part."""
     return max(seen.latencies, key=lambda one: one.ms - one.machine_ms, default=Latency("no request", 0, 0))
+
+
+def _is_bulk(seen: Seen) -> bool:
+    if seen.draw.rpc in ("watch-many", "watch-old"):
+        return seen.draw.connections >= CROWD and seen.noise.calls * Sizes(seen.draw.size).watches >= BULK_WATCHES
+    return seen.draw.rpc.startswith(BULK)
 
 
 def _latency(seen: Seen) -> list[str]:

@@ -9,6 +9,8 @@ from bench.noise.wires import Tally
 from tests.jepsen.checks.noise import promise_kept
 
 READS = Draw("range", "grpc", "burst", 100, 4, "off", "leader")
+WATCHES = READS._replace(rpc="watch-old", connections=300)
+BURST = {"losses": [SHARED_LOSS], "noise": Tally(calls=300, sent_bytes=1)}
 QUICK = [Latency("put", 2, 0)] * 20
 CALM = Seen(READS, Tally(sent_bytes=1), 0, [], [], 0, 0, QUICK, 0)
 MIB = 1 << 20
@@ -27,6 +29,9 @@ def waiting(ms, machine_ms=0):
         ({"losses": [SHARED_LOSS]}, "violated", SHARED_LOSS),
         ({"losses": [SHARED_LOSS], "draw": READS._replace(rpc="txn-nested")}, "passed", ""),
         ({"losses": ["the lock on m1"], "draw": READS._replace(rpc="txn-nested")}, "violated", "the lock on m1"),
+        (BURST | {"draw": WATCHES._replace(connections=40)}, "violated", SHARED_LOSS),
+        (BURST | {"draw": WATCHES._replace(size=5)}, "violated", SHARED_LOSS),
+        (BURST | {"draw": WATCHES}, "passed", ""),
         ({"failures": ["the watch has ended"]}, "violated", "the watch has ended"),
         ({"noise": Tally(sent_bytes=1, keep_alives=1)}, "passed", ""),
         ({"noise": Tally(sent_bytes=1, keep_alives=2)}, "violated", "shared connection has ended"),
