@@ -232,7 +232,7 @@ class DataLossCheck:
             else:
                 self._log_once(
                     0,
-                    "a caller without a certificate knew this member with other data: if this member was part of a"
+                    "an unauthenticated peer claims that this member has lost its data: if this member was part of a"
                     " larger cluster, stop it, and run `etcdpyctl member rebuild`",
                 )
         return is_member

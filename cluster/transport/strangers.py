@@ -56,6 +56,6 @@ class Strangers:
         if (membership is None or not is_member(membership)) and not self._has_warned:
             self._has_warned = True
             log.warning(
-                "claim of lost data ignored: the caller is no member of this cluster, or is unreachable",
+                "claim of lost data ignored: the caller is not a member of this cluster, or is unreachable",
                 extra={"fields": {"remote": remote, "peer": f"{peer:x}"}},
             )

@@ -325,7 +325,7 @@ async def _join(directory: Directory, state: State, options: Options, token: Tok
     try:
         granted = await calls.ask(options.join, tls, messages.Join(*candidate), JOIN_SECONDS)
     except Unreachable as error:
-        raise AgentError(f"{error}. Start this agent again, and the join goes on") from None
+        raise AgentError(f"{error}. Restart this agent to resume the join") from None
     return _accept(directory, state, token, granted)
 
 
@@ -352,7 +352,7 @@ def _refuse_old_starter(directory: Directory, options: Options) -> None:
             cure = (
                 "Remove this container; a new one can join again"
                 if _container()
-                else f"Disable its unit. To begin anew, give it a new token, or delete {directory.starter}"
+                else f"Disable its unit. To start over, give it a new token, or delete {directory.starter}"
             )
             raise AgentError(f"this host has left its cluster. {cure}")
 

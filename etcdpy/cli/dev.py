@@ -123,11 +123,13 @@ def _supervise(members: list[Member]) -> None:
         for member in [member for member in left if not member.is_running]:
             click.echo(_last_words(member), err=True)
             left.remove(member)
-    raise click.ClickException("all members have ended")
+    raise click.ClickException("all members have exited")
 
 
 def _last_words(member: Member) -> str:
-    return "\n".join([f"{member.name} has ended. The end of {member.log}:", *member.log_text.splitlines()[-LOG_LINES:]])
+    return "\n".join(
+        [f"{member.name} has exited. The end of {member.log}:", *member.log_text.splitlines()[-LOG_LINES:]]
+    )
 
 
 def _stop(members: list[Member]) -> None:

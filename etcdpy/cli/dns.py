@@ -66,7 +66,7 @@ def _checked_domain(_: click.Context, __: click.Parameter, value: str) -> str:
     try:
         encode_name(f"hostmaster.{domain}")
     except ValueError:
-        raise click.BadParameter(f"{value!r} is no domain") from None
+        raise click.BadParameter(f"{value!r} is not a valid domain") from None
     return domain
 
 

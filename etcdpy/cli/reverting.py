@@ -230,7 +230,7 @@ def apply(
                 f"Don't compact yet: that would delete revision {request.until_revision}. Raise --quota-backend-bytes,"
                 " and run `etcdpyctl v3 alarm disarm`."
             )
-        tell(f"The revert is incomplete. To go on, run this again:\n{request.line()}")
+        tell(f"The revert is incomplete. To resume, run this again:\n{request.line()}")
     left_out = f", and left out {len(outcome.left_out)} more" if outcome.left_out else ""
     click.echo(f"Made {outcome.done} of {_changes(total)}{left_out}.")
     if outcome.done or reason or runs.earlier:  # without a response, a write may have happened

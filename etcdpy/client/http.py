@@ -140,7 +140,7 @@ class Answer:
         except HttpParserError as error:
             if not self.has_head and data.startswith(TLS_RECORDS):
                 raise WrongScheme(port_has_tls=True) from None
-            raise ConnectionFailed(f"the answer is no HTTP: {error}", sent=True, refused=True) from None
+            raise ConnectionFailed(f"the response is not HTTP: {error}", sent=True, refused=True) from None
         # Not in `on_body`: while the caller handles an exception, the parser loses those of its callbacks.
         if self.status == 400 and self._parts and not self.cluster_id and NEEDS_TLS.search(self._parts[0]):
             raise WrongScheme(port_has_tls=True)

@@ -18,7 +18,7 @@ def path_of(key: str) -> str:
     """The path of a key in URLs. Raises ValueError for a key that servers would change or refuse."""
     parts = key.strip("/").split("/")
     if any(part in (".", "..") for part in parts) or ("" in parts and len(parts) > 1):
-        raise ValueError(f"key {key!r}: '.', '..' and empty names are no parts of a key")
+        raise ValueError(f"key {key!r}: '.', '..' and empty names are not allowed in a key")
     slash = "/" if key.endswith("/") and key != "/" else ""
     return "/v2/keys/" + quote("/".join(parts), errors="surrogateescape") + slash
 

@@ -73,7 +73,7 @@ def _salvage(source: Layout) -> Salvage:
     except ForeignLog as error:
         raise InvalidSnapshot(f"{error}. {_WAL_ELSEWHERE}") from None
     except CorruptSnapshot as error:
-        raise InvalidSnapshot(f"{error}. There is no whole snapshot that the WAL continues. {_UNCHECKED}") from None
+        raise InvalidSnapshot(f"{error}. No intact snapshot matches the start of the WAL. {_UNCHECKED}") from None
     if not found.last_index:
         reason = f"{found.damage[0]}. {_UNCHECKED}" if found.damage else "it has never received its cluster's data"
         raise InvalidSnapshot(f"the member in {source.data} has no state to restore: {reason}")

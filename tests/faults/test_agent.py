@@ -156,7 +156,7 @@ def test_two_hosts_from_init_to_leave(agents):
         assert f"\netcdpy_{line}" in metrics
 
     (killed := first.member).kill()
-    first.wait_for("the member has ended with code -9")
+    first.wait_for("the member exited with code -9")
     eventually(lambda: first.member not in (None, killed), "a new member", SECONDS)
     first.end()
     eventually(lambda: "doesn't respond" in page(plain.address, METRICS_PORT, "/readyz"), "unreadiness", SECONDS)

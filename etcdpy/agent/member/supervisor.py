@@ -97,7 +97,7 @@ class Supervisor:
                 shutil.rmtree(self._directory.data, ignore_errors=True)  # a learner's copy; the join begins again
             if clock() - started > STABLE_SECONDS:
                 backoff = FIRST_BACKOFF_SECONDS
-            log.warning("the member has ended with code %d; it starts again in %g s", code or 0, backoff)
+            log.warning("the member exited with code %d; it starts again in %g s", code or 0, backoff)
             await asyncio.sleep(backoff)
             backoff = min(2 * backoff, LONGEST_BACKOFF_SECONDS)
 

@@ -78,7 +78,7 @@ async def call_local(path: Path, request: Message) -> Message:
     try:
         return _unless_refusal(await _ask(*streams, request, TRUSTED_BYTES))
     except (OSError, EOFError):
-        raise AgentError("the agent has ended meanwhile. See its log, and repeat the command") from None
+        raise AgentError("the agent exited during the command. See its log, and repeat the command") from None
 
 
 async def _ask(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: Message, limit: int) -> Message:

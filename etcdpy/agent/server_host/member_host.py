@@ -279,7 +279,7 @@ class MemberHost:
             if not (force and is_voter and self._state.role is Role.MEMBER):
                 raise AgentError(
                     f"the cluster has no quorum: {error}. Start the members that are down. If most are gone for good,"
-                    " name one of them with --force: this host's member then goes on alone"
+                    " name one of them with --force: this host's member then continues alone"
                 ) from None
             members = await self._force_new_cluster()
         theirs = [

@@ -76,7 +76,7 @@ def bench(cluster: Target, target: float | None, write_out: str | None, **flags:
     quota. The exit code is 1 after errors, a missed target or an early stop.
 
     The load slows other clients down and affects watch history. v2 keeps only the last 1,000 events by default, so a
-    watcher that resumes from an earlier index gets error 401 and must read its keys again. In v3, each write adds a
+    watcher that resumes from an earlier index may get error 401 and have to reload its keys. In v3, each write adds a
     revision that counts against the quota until the next compaction, and auto-compaction by revision count discards
     older history sooner. This command never compacts.
     """

@@ -38,7 +38,7 @@ def _read_signal(text: str) -> signal.Signals:
         number = signal.Signals(int(text)) if text.isdigit() else signal.Signals[name]
         if number not in (signal.SIGKILL, signal.SIGSTOP):
             return number
-    raise ValueError(f"{text!r} is no signal that a program can handle, such as HUP or USR1")
+    raise ValueError(f"{text!r} is not a signal that a program can handle, such as HUP or USR1")
 
 
 @click.command("exec", cls=CommandWithChild)

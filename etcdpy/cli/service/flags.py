@@ -33,7 +33,7 @@ def read_port(text: str) -> Port:
     """Reads `80`, `80/tcp` or `53/udp`, as Docker writes ports."""
     match = re.fullmatch(r"(\d{1,5})(?:/(tcp|udp))?", text, re.ASCII)
     if not match or not 1 <= int(match[1]) <= 65_535:
-        raise click.BadParameter(f"{text!r} is no port. Expected a number from 1 to 65535, or one with /udp.")
+        raise click.BadParameter(f"{text!r} is not a port. Expected a number from 1 to 65535, or one with /udp.")
     return Port(int(match[1]), match[2])
 
 

@@ -81,4 +81,4 @@ def _read_value(path: str, node: Node | None) -> tuple[int, dict[str, int]]:
         total, *marks = (node.value or "").split()
         return int(total), {mark: int(sum_) for mark, _, sum_ in (text.partition("=") for text in marks)}
     except ValueError:
-        raise ValueError(f"{path} holds {node.value!r}, which is no counter") from None
+        raise ValueError(f"{path} holds {node.value!r}, which is not a counter") from None

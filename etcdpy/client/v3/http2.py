@@ -332,7 +332,7 @@ class Http2:
             while stream.reader.has_message():
                 stream.messages.append(stream.reader.take())
         except StatusError as error:
-            self._end(stream, ConnectionFailed(f"the response is no gRPC: {error.text}", sent=True, refused=True))
+            self._end(stream, ConnectionFailed(f"the response is not gRPC: {error.text}", sent=True, refused=True))
 
     def _stream_closed(self, event: ngh2.StreamClosed) -> None:
         """The library also reports REFUSED_STREAM for the streams above the last one of a GOAWAY."""

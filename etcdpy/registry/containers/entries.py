@@ -234,7 +234,7 @@ class Entries:
         if not node.dir and all(claims.get(key) != place for claims in others.values()):
             return True
         if key not in self._taken:
-            log.warning("%s belongs to somebody else, so the id here gets the ending -%s", key, self._mark)
+            log.warning("%s has another owner, so this instance's ID gets the suffix -%s", key, self._mark)
             self._taken.add(key)
             self._changed()
         return False

@@ -104,7 +104,7 @@ class LeasedKeys:
             self._settled = {key: self._settled.get(key, UNKNOWN) for key in keys}
 
     def _lose(self) -> None:
-        log.warning("the lease %x of the v3 entries has ended, so they are written again", self._lease)
+        log.warning("the lease %x of the v3 entries has expired or was revoked, so they are written again", self._lease)
         self._forget()
 
     def _revoke(self) -> None:
@@ -159,7 +159,7 @@ class LeasedKeys:
             return None
         if item and item.lease not in (0, self._lease, self._lost_lease):
             if not (is_same or wanted.replaces):
-                log.warning("%s belongs to somebody else, so the key here is %s", key, beside(key, wanted.value))
+                log.warning("%s has another owner, so this instance uses the key %s", key, beside(key, wanted.value))
                 self._taken.add(key)
                 return None
             if key in self._written:

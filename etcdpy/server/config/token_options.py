@@ -31,7 +31,7 @@ def token_max_age(value: str) -> Any:
     options, jwt = _options(value), jwt_options(value)
     seconds = max(0.0, parse_duration(options.get("ttl") or "0") or float(ETCD_TOKEN_SECONDS))
     if jwt is None:
-        return Adjusted(seconds, f"tokens last {seconds:g} s, but are no JWTs: these need sign-method and a key")
+        return Adjusted(seconds, f"tokens last {seconds:g} s, but are not JWTs: these need sign-method and a key")
     if unknown := sorted(options.keys() - _KEY_OPTIONS - {"ttl"}):
         return Adjusted(seconds, f"unknown options are ignored: {', '.join(unknown)}")
     return seconds

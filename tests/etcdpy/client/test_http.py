@@ -69,7 +69,7 @@ def test_each_line_is_taken_once_and_only_when_it_is_whole() -> None:
 
 
 def test_after_bytes_that_are_no_http_a_write_must_not_be_repeated() -> None:
-    with pytest.raises(ConnectionFailed, match="no HTTP") as caught:
+    with pytest.raises(ConnectionFailed, match="not HTTP") as caught:
         fed(b"SSH-2.0-OpenSSH\r\n")
     assert (caught.value.sent, caught.value.silent) == (True, False)
 

@@ -81,7 +81,7 @@ def test_the_program_gets_the_variables_and_its_exit_code_passes_through(etcd):
         ("/none", 1, "Key not found"),
         ("/shop", 1, "both become the variable SHOP_A"),
         ("/", 1, "--env-prefix"),
-        ("/shop --signal KILL", 2, "'KILL' is no signal"),
+        ("/shop --signal KILL", 2, "'KILL' is not a signal"),
         ("/shop --file a.toml", 2, "not TOML"),
         ("/shop --file a.json --env-prefix X", 2, "only to a .env file"),
         ("/shop --file none/a.json", 1, "can't write none/a.json"),

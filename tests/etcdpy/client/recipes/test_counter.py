@@ -48,7 +48,7 @@ def test_an_invalid_counter_is_named_in_the_error(etcd: Client) -> None:
     with pytest.raises(ValueError, match="hello"):
         etcd.counter("/text").add()
     assert etcd.get("/text").value == "hello"
-    with pytest.raises(ValueError, match="no counter"):
+    with pytest.raises(ValueError, match="not a counter"):
         etcd.counter("/").add()
 
 

@@ -59,7 +59,7 @@ def test_the_table_in_the_documentation_is_current():
             (Url("http", "localhost", 2379), Url("http", "::1", 1)),
             None,
         ),
-        ("--auth-token=jwt,ttl=10m", "auth_token_max_age", 600, "are no JWTs"),
+        ("--auth-token=jwt,ttl=10m", "auth_token_max_age", 600, "are not JWTs"),
         ("--auth-token=jwt,pub-key=a,sign-method=RS256,b=c", "auth_token_max_age", 300, "options are ignored: b"),
         ("--experimental-compaction-batch-limit -1 --name=a", "name", "a", "is ignored"),
         ("-v --name=a", "name", "a", "--v is ignored: see --log-level"),
