@@ -21,7 +21,7 @@ from etcdpy.cli.clients import client_of
 from etcdpy.cli.config import flags, writing
 from etcdpy.cli.config.following import Burst, Follower
 from etcdpy.cli.config.reading import format_of
-from etcdpy.cli.config.variables import check_size, default_prefix, variables_of
+from etcdpy.cli.config.variables import check_size, default_prefix, system_variables, variables_of
 from etcdpy.cli.connecting import print_warnings
 from etcdpy.cli.daemon_output import say
 from etcdpy.cli.etcdctl.connection import Target
@@ -44,7 +44,11 @@ def _read_signal(text: str) -> signal.Signals:
 @click.command("exec", cls=CommandWithChild)
 @click.argument("key", type=flags.read_key)
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
-@click.option("--env-prefix", metavar="PREFIX", help="Start each name with PREFIX_. Default: the directory's name.")
+@click.option(
+    "--env-prefix",
+    metavar="PREFIX",
+    help="Start each name with PREFIX_. Default: the directory's name, or none with --file.",
+)
 @click.option(
     "--file",
     type=LocalPath(dir_okay=False, readable=False, path_type=Path),
@@ -126,6 +130,8 @@ class _File:
         except OSError as error:
             raise _CannotWrite(f"can't write {self._path}: {error.strerror or error}") from None
         self._text = text
+        if self._format == "env" and (names := system_variables(variables_of(tree, self._key, self._prefix))):
+            _tell(f"warning: {self._path} sets the shell's own {', '.join(names)}. Consider --env-prefix.")
         return True
 
 

@@ -96,6 +96,14 @@ def test_the_program_does_not_start_without_a_configuration(etcd, line, code, er
     assert (ended.returncode, ended.stdout, error in ended.stderr) == (code, "", True)
 
 
+@pytest.mark.parametrize(("flags", "name"), [([], "PATH"), (["--env-prefix", "MY"], "MY_PATH")])
+def test_an_env_file_that_sets_a_system_variable_causes_a_warning(etcd, flags, name):
+    etcd.set_tree("/shop", {"path": "/nowhere"})
+    ended = run(ETCDPYCTL, "exec", "/shop", "--file", "a.env", *flags, "--", "cat", "a.env", cwd=os.getcwd())
+    assert ended.stdout == f"{name}=/nowhere\n"
+    assert ("a.env sets the shell's own PATH" in ended.stderr) == (not flags)
+
+
 def test_a_burst_causes_one_restart_and_the_new_program_gets_signals(etcd):
     etcd.set("/shop/a", "0")
     with running(f"trap 'echo usr1' USR1; {SERVER}") as program:
