@@ -1,6 +1,7 @@
 """etcd's own tests, with etcdpy as the program `etcd`. README.md describes them."""
 
 import fcntl
+import os
 import re
 from contextlib import contextmanager
 from pathlib import Path
@@ -10,8 +11,22 @@ import pytest
 from tests.etcd.suites import LEFT_OUT, SUITES
 
 TESTS = {suite: suite.tests() for suite in SUITES}
-ALONE = re.compile("WatchDelay|WithConcurrentOperation|TinySnapshotCatchup|SnapshotV3Restore|GetOnRestart")
+ALONE = re.compile(
+    "WatchDelay|WithConcurrentOperation|TinySnapshotCatchup|SnapshotV3Restore|GetOnRestart|GracefulShutdown|CtlV3Lock$"
+)
 """These tests have deadlines that only a machine without other work meets."""
+ONE_PER_CORE = ("3.7.5/e2e", "3.7.5/common")
+"""Their deadlines, often 10 s, include starting a cluster, which takes a second of CPU time per member."""
+
+
+@pytest.fixture
+def core(suite, worker_id, tmp_path_factory):
+    """Workers that outnumber the cores take turns in the suites that need it."""
+    number = int(re.sub(r"\D", "", worker_id) or 0) % len(os.sched_getaffinity(0))
+    with (tmp_path_factory.getbasetemp().parent / f"core-{number}").open("w") as lock:
+        if str(suite) in ONE_PER_CORE:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
 
 
 @contextmanager
@@ -34,7 +49,7 @@ def turn(is_alone):
         if test not in LEFT_OUT[suite]
     ],
 )
-def test_etcd(suite, test):
+def test_etcd(suite, test, core):
     """The exit code is no verdict: the program also fails if a test doesn't wait for the end of its own goroutines."""
     with turn(bool(ALONE.search(test))):
         output = suite.run(test)
