@@ -153,7 +153,7 @@ def test_a_stranger_cannot_stop_a_cluster_of_one(stated: str) -> None:
         with closing(HTTPConnection(member.peer_url.removeprefix("http://"))) as connection:
             connection.request("GET", STREAM_PATH, headers=headers)
             assert connection.getresponse().status == 404
-        eventually(lambda: "caller is no member" in member.log_text or not member.is_running, "the verdict")
+        eventually(lambda: "claim of lost data ignored" in member.log_text or not member.is_running, "the verdict")
         assert member.is_running
         member.restart()
         assert call(member, "kv/range", {"key": "a"})["count"] == "1"
