@@ -13,7 +13,7 @@ MINUTES ?= 30
 SINGLE ?= 300
 CHANGES ?= 1000
 CLUSTER ?= 100
-JOBS ?= 4
+JOBS ?= $(if $(filter test-etcd,$@),$(shell nproc),4)
 SUITE ?= trixie
 FAULT_TESTS := tests/faults tests/security
 BIN := .venv/bin
@@ -58,7 +58,7 @@ help:
 	@echo 'make test-long           run the costly tests, the comparisons with etcd, and the tests of our own tools'
 	@echo 'make test-programs       test with etcdctl, Kubernetes, Traefik and other real programs'
 	@echo 'make programs            get these programs into build/, with Go and micromamba'
-	@echo "make test-etcd           run etcd's own test suites against etcdpy, with Go; ONLY='3.5.36 and Auth' JOBS=4"
+	@echo "make test-etcd           run etcd's own test suites against etcdpy, with Go; ONLY='3.5.36 and Auth' JOBS=2"
 	@echo 'make test-compiled       run the server tests and the long tests with compiled modules'
 	@echo 'make test-faults         test power cuts, broken disks, wrong clocks and attacks on the ports'
 	@echo 'make test-docker         test with real Docker daemons on simulated hosts (as root)'
@@ -124,7 +124,7 @@ test-programs: .venv/ready-dev .venv/openapi/ready programs
 	$(PYTEST) -n $(JOBS) --dist loadfile tests/programs
 
 test-etcd: .venv/ready-dev $(ETCD_PROGRAMS) $(ETCD_SUITES)
-	$(PYTEST) -n $(JOBS) tests/etcd $(if $(ONLY),-k '$(ONLY)')
+	$(PYTEST) -n $(JOBS) --maxschedchunk 1 tests/etcd $(if $(ONLY),-k '$(ONLY)')
 
 # First the tests that call compiled modules in pytest's own process, then the remaining long tests. With `make test`,
 # this covers all of USUAL_TESTS. tests/support/tiers.py assigns the marker `compiled`.

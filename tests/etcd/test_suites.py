@@ -1,7 +1,6 @@
 """etcd's own tests, with etcdpy as the program `etcd`. README.md describes them."""
 
 import fcntl
-import os
 import re
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,20 +12,10 @@ from tests.etcd.suites import LEFT_OUT, SUITES
 TESTS = {suite: suite.tests() for suite in SUITES}
 ALONE = re.compile(
     "WatchDelay|WithConcurrentOperation|TinySnapshotCatchup|SnapshotV3Restore|GetOnRestart|GracefulShutdown|CtlV3Lock$"
+    "|LeasePromote|common/Test(KVPut|Lease|MemberList|RoleAdd_|Status$|Txn|User|WaitLeader)"
 )
-"""These tests have deadlines that only a machine without other work meets."""
-ONE_PER_CORE = ("3.7.5/e2e", "3.7.5/common")
-"""Their deadlines, often 10 s, include starting a cluster, which takes a second of CPU time per member."""
-
-
-@pytest.fixture
-def core(suite, worker_id, tmp_path_factory):
-    """Workers that outnumber the cores take turns in the suites that need it."""
-    number = int(re.sub(r"\D", "", worker_id) or 0) % len(os.sched_getaffinity(0))
-    with (tmp_path_factory.getbasetemp().parent / f"core-{number}").open("w") as lock:
-        if str(suite) in ONE_PER_CORE:
-            fcntl.flock(lock, fcntl.LOCK_EX)
-        yield
+"""These tests have deadlines that only a machine without other work meets. They run first, because otherwise each would
+have to wait for the other workers' tests to finish."""
 
 
 @contextmanager
@@ -42,16 +31,19 @@ def turn(is_alone):
 @pytest.mark.timeout(0)  # the Go program has one, which doesn't count the wait for the turn
 @pytest.mark.parametrize(
     ("suite", "test"),
-    [
-        pytest.param(suite, test, id=f"{suite}/{test}")
-        for suite, tests in TESTS.items()
-        for test in tests
-        if test not in LEFT_OUT[suite]
-    ],
+    sorted(
+        (
+            pytest.param(suite, test, id=f"{suite}/{test}")
+            for suite, tests in TESTS.items()
+            for test in tests
+            if test not in LEFT_OUT[suite]
+        ),
+        key=lambda case: not ALONE.search(case.id),
+    ),
 )
-def test_etcd(suite, test, core):
+def test_etcd(suite, test):
     """The exit code is no verdict: the program also fails if a test doesn't wait for the end of its own goroutines."""
-    with turn(bool(ALONE.search(test))):
+    with turn(bool(ALONE.search(f"{suite}/{test}"))):
         output = suite.run(test)
     print(output)
     if f"\n--- PASS: {test} " not in f"\n{output}":  # a test that skips itself needs a reason, too
