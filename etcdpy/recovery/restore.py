@@ -71,7 +71,7 @@ def restore(
     places = [wal_dir, data_dir] if wal_dir is not None and has_own_place else [data_dir]
     for place in places:
         if os.path.lexists(place) and not _is_empty(place):
-            raise CannotRestore(f"{place} already exists")
+            raise CannotRestore(f"{place} already exists: restore into a new or empty directory")
     if not 0 <= bump_revision <= HIGHEST_REVISION:
         raise CannotRestore(f"--bump-revision is {bump_revision}, but must be between 0 and {HIGHEST_REVISION}")
     if exact_bump and not bump_revision:

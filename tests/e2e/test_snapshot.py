@@ -179,7 +179,8 @@ def test_damage_and_existing_directories_are_refused_and_nothing_is_left(tmp_pat
 
     (target / "other").mkdir(parents=True)
     done = ctl("snapshot", "restore", file, "--data-dir", target)
-    assert (done.returncode, done.stderr) == (1, f"Error: {target} already exists\n")
+    assert done.returncode == 1
+    assert done.stderr == f"Error: {target} already exists: restore into a new or empty directory\n"
     assert os.listdir(target) == ["other"]
 
 

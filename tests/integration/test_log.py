@@ -5,6 +5,7 @@ import json
 import logging
 import signal
 import subprocess
+from dataclasses import replace
 
 import pytest
 
@@ -58,6 +59,24 @@ def test_each_change_has_one_line_and_a_restart_repeats_none(tmp_path, logged, c
     ]
     assert logged("compaction")[0]["revision"] == 2
     assert (logged("alarm raised")[0]["alarm"], logged("alarm raised")[0]["name"]) == ("NOSPACE", "m0")
+
+
+@pytest.mark.parametrize("has_shrunk", [False, True])
+def test_a_member_that_was_always_alone_warns_if_its_flags_list_peers(tmp_path, logged, caplog, has_shrunk):
+    async def scenario(cluster):
+        (member,) = cluster.members
+        await until(lambda: logged(READY), "ready member")
+        urls = ("http://127.0.0.1:1",)
+        if has_shrunk:
+            added = (await call(member, "MemberAdd", {"peerURLs": [*urls], "isLearner": True}))["member"]
+            await call(member, "MemberRemove", {"ID": added["ID"]})
+        await member.stop()
+        member.config = replace(member.config, initial_cluster={**member.config.initial_cluster, "other": urls})
+        await member.start()
+        await until(lambda: len(logged(READY)) == 2, "ready member")
+
+    in_process.run(tmp_path, scenario, size=1)
+    assert caplog.text.count("--initial-cluster is ignored") == (0 if has_shrunk else 1)
 
 
 def test_a_new_member_and_the_loss_of_the_leader(tmp_path, logged):

@@ -88,7 +88,10 @@ def validate_initial_cluster(config: Config, resolve: Resolve) -> None:
     except DnsError as error:
         raise DnsError(f"cannot tell whether {','.join(advertised)} is this member, as {given}: {error}") from None
     if not is_same:
-        raise ConfigError(f"{given} but --initial-advertise-peer-urls is {','.join(advertised)}")
+        problem = f"{given} but --initial-advertise-peer-urls is {','.join(advertised)}"
+        if len(own) > len(advertised):
+            problem += ". If these URLs belong to different members, give each member a unique name"
+        raise ConfigError(problem)
 
 
 def _joining_advice(config: Config) -> str:

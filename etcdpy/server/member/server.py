@@ -337,6 +337,12 @@ class Server:
         await cluster.check_linearizable()
         self._events.begin()
         await self._publication.wait()
+        membership = self.node.membership
+        if len(self._config.initial_cluster) > 1 and len(membership.members) == 1 and not membership.removed:
+            log.warning(
+                "--initial-cluster is ignored, because the data directory already contains a single-member cluster."
+                " Add the other members with `etcdpyctl member add`"
+            )
         self._events.ready()
 
     async def _check_health(self, cluster: ClusterService) -> None:

@@ -212,7 +212,8 @@ def test_bad_urls_to_listen_on(urls: str) -> None:
         (
             "--initial-cluster default=http://localhost:2380,default=http://localhost:2381",
             "--initial-cluster has default=http://localhost:2380,http://localhost:2381"
-            " but --initial-advertise-peer-urls is http://localhost:2380",
+            " but --initial-advertise-peer-urls is http://localhost:2380."
+            " If these URLs belong to different members, give each member a unique name",
         ),
         (
             "--initial-cluster-state old",
