@@ -78,7 +78,9 @@ def _events(etcd: Connection, key: str, options: Options) -> Iterator[tuple[Even
             if found.index <= after:  # etcdctl waits for an index that doesn't exist yet
                 continue
             if isinstance(found, Resync):
-                print(f"Changes before index {found.index} were lost: no member keeps them any more.", file=sys.stderr)
+                print(
+                    f"Changes before index {found.index} may have been missed: no member keeps them.", file=sys.stderr
+                )
             else:
                 if watching.stream is not None:
                     index = max(index, watching.stream.answer.store_index)

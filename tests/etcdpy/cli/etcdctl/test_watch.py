@@ -132,4 +132,4 @@ def test_a_watch_waits_for_its_index_and_tells_of_lost_changes(monkeypatch: pyte
     with canned(Reply({})) as member:
         done = etcdctl(f"--no-sync --endpoints {member.url} -o extended watch /a -f --after-index 7")
     assert re.findall(r"^Index: (\d+)\n\n(.*)", done.output, re.MULTILINE) == [("0", "v8"), ("8", "v2001")]
-    assert done.errors == "Changes before index 2000 were lost: no member keeps them any more.\n"
+    assert done.errors == "Changes before index 2000 may have been missed: no member keeps them.\n"
