@@ -79,7 +79,7 @@ def test_a_member_that_was_always_alone_warns_if_its_flags_list_peers(tmp_path, 
     assert caplog.text.count("--initial-cluster is ignored") == (0 if has_shrunk else 1)
 
 
-def test_a_new_member_and_the_loss_of_the_leader(tmp_path, logged):
+def test_a_new_member_and_the_loss_of_the_leader(tmp_path, logged, caplog):
     async def scenario(cluster):
         (first,) = cluster.members
         await until(lambda: logged(READY), "ready member")
@@ -100,6 +100,7 @@ def test_a_new_member_and_the_loss_of_the_leader(tmp_path, logged):
         assert len(logged(READY)) == 2  # there is no quorum
         await second.start()
         await until(lambda: len(logged(READY)) == 4, "ready members")
+        assert "--initial-cluster is ignored" not in caplog.text
 
     in_process.run(tmp_path, scenario, size=1, unsafe_no_fsync=True)  # a slow disk would cause an election
 
